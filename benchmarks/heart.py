@@ -104,7 +104,7 @@ async def join(stack: contextlib.AsyncExitStack, names: list[str]) -> str:
             'FEDBUS_GATEWAY_CA=cert.pem exec "$@"'
         )
         words = f"site join https://{HUB} --token {token} --data {name}.csv --held-out {name}-test.csv"
-        command = *FEDBUS, *words.split(), "--min-count", "1", "-o", name
+        command = *FEDBUS, *words.split(), "--no-ask", "--min-count", "1", "-o", name
         await asyncio.to_thread(
             start, stack, name, "is connected", "unshare", "-n", "sh", "-ec", network, "sh", *command
         )

@@ -457,7 +457,7 @@ async def sites() -> None:
             table = [[*(f"lab_{index}" for index in range(40)), "diagnosis"]]
             table += [[*map(str, labs), "ill" if draw.gauss(sum(labs), 1) > 0 else "well"] for labs in patients]
             (fedbus.folder / f"{name}.csv").write_text("\n".join(map(",".join, table)))
-            words = (*invitation.split(), "--data", f"{name}.csv", "-o", name)
+            words = (*invitation.split(), "--no-ask", "--data", f"{name}.csv", "-o", name)
             site = await asyncio.create_subprocess_exec(
                 sys.executable, "-m", "fedbus.tools.cli", *words, cwd=fedbus.folder
             )

@@ -45,7 +45,7 @@ async def connect_sites(stack: contextlib.AsyncExitStack) -> httpx2.AsyncClient:
     start(stack, "up", "Start a run", *FEDBUS, "up", "--port", "0", "--nats-port", "0")
     invitations = re.findall(r"join (\S+) --token (\S+)", await fedbus(f"site invite {' '.join(HOSPITALS)}"))
     for name, (url, token) in zip(HOSPITALS, invitations, strict=True):
-        words = f"site join {url} --token {token} --data ../{name}.csv --min-count 1 -o {name}"
+        words = f"site join {url} --token {token} --data ../{name}.csv --no-ask --min-count 1 -o {name}"
         start(stack, name, "is connected", *FEDBUS, *words.split())
     await fedbus("site schema --label disease")
     headers = {"Authorization": f"Bearer {(await fedbus('token create --role watch')).split()[0]}"}

@@ -106,7 +106,7 @@ async def site_cost(*, is_plan: bool) -> Cost:
     async with contextlib.AsyncExitStack() as stack:
         start(stack, "up", "Start a run", *FEDBUS, "up", "--port", "0", "--nats-port", "0")
         ((url, token),) = re.findall(r"join (\S+) --token (\S+)", await fedbus("site invite large"))
-        words = f"site join {url} --token {token} --data {FILE} --run study -o large"
+        words = f"site join {url} --token {token} --data {FILE} --no-ask --run study -o large"
         site = stack.enter_context(subprocess.Popen([*FEDBUS, *words.split()], stderr=subprocess.PIPE, text=True))  # noqa: ASYNC220
         stack.callback(site.terminate)
         if not any("is connected" in line for line in site.stderr or ()):

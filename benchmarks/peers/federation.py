@@ -101,7 +101,7 @@ def _with_fedbus(python: str, rounds: int) -> Federated:
         for site, line in zip(SITES, re.findall(r"site join \S+ --token \S+", invited), strict=True):
             own_cache = os.environ | {"XDG_CACHE_HOME": str(Path(site, "cache").absolute())}
             # The app reads no data.
-            start(*line.split(), *code, "--python", python, "--data", ".", "--out", site, env=own_cache)
+            start(*line.split(), *code, "--no-ask", "--python", python, "--data", ".", "--out", site, env=own_cache)
         # Flower neither clips updates nor lets a site train alone.
         options = f"--sites all --initial {INITIAL} --rounds {rounds} --strategy fedavg --clip-to-median 0 --skip-alone"
         subprocess.run(

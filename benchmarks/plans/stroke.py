@@ -1,8 +1,8 @@
 """Run the Stroke Trial at 36 live sites with one approval each, and then time ten models beside one.
 
 Usage: ``python -m benchmarks.plans.stroke FOLDER``, with the folder and the R of ``benchmarks.plans.agreement``. The
-report is left in benchmarks/out/stroke. For the times, the sites join again with ``--min-count 1`` and without
-``--ask``, so that no approval is counted. Each time runs from the event ``run.started`` to ``run.finished``.
+report is left in benchmarks/out/stroke. For the times, the sites join again with ``--min-count 1`` and
+``--no-ask``, so that no approval is counted. Each time runs from the event ``run.started`` to ``run.finished``.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ async def measure(folder: Path) -> None:
     async with contextlib.AsyncExitStack() as server:
         start(server, "up", "Start a run", *FEDBUS, "up", "--port", "0", "--nats-port", "0")
         async with contextlib.AsyncExitStack() as sites:
-            await join(sites, sites_in(folder), "--ask")
+            await join(sites, sites_in(folder), "")
             await run_study(folder)
         async with contextlib.AsyncExitStack() as sites:
             await join(sites, sites_in(folder), "--no-ask --min-count 1")

@@ -6,7 +6,7 @@ rem Read the rest of this file as UTF-8, which Notepad writes.
 chcp 65001 >nul
 
 rem Put the address from your invitation, your data and any further options into this line.
-set ARGUMENTS=site join https://fl.example --data "patients.csv" --ask
+set ARGUMENTS=site join https://fl.example --data "patients.csv"
 
 rem Task Scheduler keeps no output, and does not restart a program that exits with an error. So this file does both.
 rem A site waits for an absent coordinator without exiting. Repeated exits need a person, as after a revoked token.

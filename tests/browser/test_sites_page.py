@@ -51,7 +51,7 @@ async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser
     page = await chromium.new_page(viewport={"width": 375, "height": 800})
     await page.goto((await shell.run("dashboard")).split()[0])
     await expect(page.locator("#invited")).to_contain_text("3 connected, 1 away")
-    asking = await federation.join("porto", "--ask")
+    asking = await federation.join("porto", asks=True)
     await expect(page.locator("#invited")).to_contain_text("Its newest summary awaits the site's approval.")
     await asking.stop()
 

@@ -24,7 +24,9 @@ async def test_each_run_has_the_warnings_of_its_own_sites(shell: Shell, monkeypa
     write_trial(shell.folder, PLAN)
     trial_rows("bern").eval("rare = 1 - rare").to_csv(shell.folder / "lyon.csv", index=False)
     trial_rows("oslo").eval("ill = ill + 1").to_csv(shell.folder / "oslo.csv", index=False)
-    bern, *_ = await asyncio.gather(federation.join("bern"), federation.join("lyon"), federation.join("oslo", "--ask"))
+    bern, *_ = await asyncio.gather(
+        federation.join("bern"), federation.join("lyon"), federation.join("oslo", asks=True)
+    )
     token = (await shell.run("token", "create", "--role", "research", "--name", "ada")).split()[0]
     start = ("run", "start", "--gateway", federation.url, "--token", token, "--start-round", "--name")
 

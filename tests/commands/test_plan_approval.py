@@ -35,7 +35,7 @@ async def test_one_approval_at_each_site_decides_on_a_plan(shell: Shell) -> None
         rows.loc[100:129, "ill"] = None
         rows.to_csv(shell.folder / f"{name}.csv", index=False)
     (shell.folder / "plan.toml").write_text(PLAN)
-    await asyncio.gather(federation.join("bern", "--ask"), federation.join("lyon"))
+    await asyncio.gather(federation.join("bern", asks=True), federation.join("lyon"))
     await shell.run("site", "schema", "--label", "ill")
     linear = ("--like", "schema.json", "--model", "linear")
     await shell.run("run", "start", "--name", "odds", "--sites", "lyon", "--start-round", *linear)

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.large
 async def test_a_masked_plan_needs_one_approval_and_equals_its_rehearsal(shell: Shell) -> None:
     federation = await Federation.of(shell, *SITES)
     trial = write_trial(shell.folder, WHOLE)
-    await federation.join_all("--ask")
+    await federation.join_all(asks=True)
     await federation.start("trial", "--plan", "plan.toml", "--masked")
 
     async def approve(site: str) -> None:

@@ -36,8 +36,8 @@ async def test_nothing_leaves_before_an_approval_or_after_a_small_change(shell: 
     federation = await Federation.of(shell, "bern", "lyon")
     rows = patients(0, 170).rename(columns={"age": "Alter"}).replace({"ill": {0: "gesund", 1: "krank"}})
     rows[:150].to_csv(shell.folder / "bern.csv", index=False)
-    bern, lyon = await asyncio.gather(federation.join("bern", "--ask", *MAP), federation.join("lyon"))
-    assert "add --ask" in lyon.said
+    bern, lyon = await asyncio.gather(federation.join("bern", *MAP, asks=True), federation.join("lyon"))
+    assert "with --no-ask" in lyon.said
     assert "bern awaits the site's approval" in await shell.run("site", "schema", "--label", "ill")
 
     await begin(shell, "summary", "bern", *FIT)
@@ -46,7 +46,9 @@ async def test_nothing_leaves_before_an_approval_or_after_a_small_change(shell: 
     assert events[-1].status == "completed"
     assert "yet to approve" in only(UpdateRejected, events)[0].reason
     await federation.until("summary", UserJoined, problem="undecided")
-    assert re.search(r"bern .*1 to decide", await shell.run("site", "list", COLUMNS="200"))
+    listed = await shell.run("site", "list", COLUMNS="200")
+    assert re.search(r"bern .*1 to decide", listed)
+    assert re.search(r"at bern;.* fedbus site approve @summary", listed)
     assert re.search(r"quick .*(none|not needed)", await shell.run("site", "studies", "-o", "lyon"))
     assert about_data(federation, "bern") == []
 
@@ -78,7 +80,7 @@ async def test_nothing_leaves_before_an_approval_or_after_a_small_change(shell: 
 async def test_a_refusal_stops_a_step_in_progress_and_outlasts_a_restart(shell: Shell) -> None:
     federation = await Federation.of(shell, "bern")
     (hold := shell.folder / "hold-bern-2").touch()
-    bern = await federation.join("bern", *CODE, "--ask")
+    bern = await federation.join("bern", *CODE, asks=True)
     await begin(shell, "heart", "bern", *CODE, "--rounds", "3", "--skip-alone")
     await bern.says("heart: waits for your decision")
     await shell.run("site", "approve", "heart", "-o", "bern")
@@ -89,7 +91,7 @@ async def test_a_refusal_stops_a_step_in_progress_and_outlasts_a_restart(shell: 
     hold.unlink()
     await federation.until("heart", UserJoined, problem="declined")
     await bern.stop()
-    bern = await federation.join("bern", *CODE)
+    bern = await federation.join("bern", *CODE, asks=True)
     await bern.says("heart: is refused")
     await begin(shell, "lung", "bern", *CODE, "--rounds", "1", "--skip-alone")
     await bern.says("lung: waits for your decision")
@@ -100,3 +102,22 @@ async def test_a_refusal_stops_a_step_in_progress_and_outlasts_a_restart(shell: 
     assert (await federation.until("lung"))[-1].status == "completed"
     await shell.run("site", "approve", "heart", "-o", "bern")
     assert len(only(ModelPublished, await federation.until("heart"))) == 3
+
+
+@pytest.mark.large
+async def test_a_site_that_begins_to_ask_keeps_its_summary_and_the_model_of_its_run(shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon")
+    bern, _ = await asyncio.gather(federation.join("bern"), federation.join("lyon"))
+    await shell.run("site", "schema", "--label", "ill")
+    options = ("--like", "schema.json", "--model", "linear", "--quorum", "0.5", "--deadline", "0.01")
+    await shell.run("run", "start", "--name", "heart", "--sites", "all", *options)
+    await bern.says("heart: joined")
+    await bern.stop()
+    before = about_data(federation, "bern")
+
+    bern = await federation.join("bern", asks=True)
+    await bern.says("to approve it: fedbus site approve heart --out bern")
+    assert not re.search(r"bern .*awaits", await shell.run("site", "list", COLUMNS="200"))
+    await shell.run("round", "start", "heart")
+    await bern.says("heart: the model of round")
+    assert about_data(federation, "bern") == before

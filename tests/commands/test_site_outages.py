@@ -213,16 +213,16 @@ async def test_a_site_waits_while_its_disk_is_full_and_finishes_the_study_that_i
         patients(seed, 900).to_csv(shell.folder / f"{name}.csv", index=False)
     options = ("--token", federation.tokens["bern"], "--data", str(shell.folder / "bern.csv"), "--epsilon", "8")
     bern = await shell.start_program(
-        *ON_SMALL_DISK, sys.executable, "-m", "fedbus", "site", "join", federation.url, *options
+        *ON_SMALL_DISK, sys.executable, "-m", "fedbus", "site", "join", federation.url, "--no-ask", *options
     )
-    await asyncio.gather(bern.says("is connected"), federation.join("lyon", "--ask"))
+    await asyncio.gather(bern.says("is connected"), federation.join("lyon", asks=True))
     disk = Path(f"/proc/{bern.process.pid}/cwd")
     await shell.run("site", "approve", "@summary", "-o", "lyon")
     await federation.sites["lyon"].says("sent the summary")
     await shell.run("site", "schema", "--label", "ill", "--classes", "0,1")
 
     # The study waits for lyon's approval, after bern has paid for its first answer.
-    await federation.start("heart", "--like", "schema.json", "--model", "additive")
+    await federation.start("heart", "--like", "schema.json", "--model", "additive", "--row-epsilon", "7.5")
     await federation.until("heart", UpdateSubmitted, user="bern")
     with pytest.raises(OSError, match="No space left"):
         (disk / "filler").write_bytes(bytes(48 << 20))

@@ -51,12 +51,14 @@ class SmallSite:
             assert f"fedbus-site[{extra}]" in await self.run("site", "join", "--show", "--data", data, code=1)
         install_from_pypi(self.python, f"{self.wheel}[{extra}]")
 
-    async def join(self, data: str, *options: str, of_all: tuple[str, ...] = ()) -> Running:
+    async def join(self, data: str, *options: str, asks: bool = False, of_all: tuple[str, ...] = ()) -> Running:
         """Start all sites anew with these data. Only bern gets the ``options``."""
         federation = self.federation
         for name, site in federation.sites.items():
             await site.stop()
             shutil.rmtree(federation.folder / name)
+        if not asks:
+            options = ("--no-ask", *options)
         shared = ("--data", data, *of_all)
         login = (federation.url, "--token", federation.tokens["bern"])
         bern = federation.sites["bern"] = await self.start("site", "join", *login, "-o", "bern", *shared, *options)
@@ -100,7 +102,7 @@ async def with_own_code_and_helper(site: SmallSite, shell: Shell) -> None:
     await helper.says("waiting for runs")
 
     code = ("--code", "study.py")
-    bern = await site.join("bern.csv", "--ask", of_all=code)
+    bern = await site.join("bern.csv", asks=True, of_all=code)
     assert "lacks the packages to read your file" in bern.said
     await site.federation.start("code", *code, "--rounds", "1", "--masked", "--helper", "bern")
     await bern.says("code: waits for your decision")
@@ -131,7 +133,7 @@ async def with_tables(site: SmallSite, shell: Shell) -> None:
     await site.train("perceptron", *LIKE_SCHEMA, "--rounds", "1")
 
     bern = await site.join("rows.xlsx", "--epsilon", "8")
-    await site.train("noisy", *LIKE_SCHEMA, "--model", "additive")
+    await site.train("noisy", *LIKE_SCHEMA, "--model", "additive", "--row-epsilon", "7.5")
     await bern.says("exact scores that stay here, alone")
 
 

@@ -34,7 +34,7 @@ async def test_small_cells_stop_a_fit_until_they_are_approved_or_the_minimum_is_
     ]
     for name, rows in zip(SITES, tables, strict=True):
         rows.to_csv(shell.folder / f"{name}.csv", index=False)
-    await asyncio.gather(federation.join("bern"), federation.join("lyon"), federation.join("oslo", "--ask"))
+    await asyncio.gather(federation.join("bern"), federation.join("lyon"), federation.join("oslo", asks=True))
     await shell.run("site", "schema", "--label", "ill")
 
     # Not even a quorum drops a site for its small cells.
@@ -71,7 +71,7 @@ async def test_small_cells_stop_a_fit_until_they_are_approved_or_the_minimum_is_
     await federation.until("total", UserJoined, user="lyon", problem="inexact")
     for site in ("lyon", "oslo"):
         await federation.sites[site].stop()
-        await federation.join(site, "--helper", pin, "--share-min-count", "--no-ask")
+        await federation.join(site, "--helper", pin, "--share-min-count")
     assert (await federation.until("total"))[-1].status == "completed"
     await shell.run("report", "total", "-o", "total")
     assert estimate(shell, "total") == pytest.approx(odds_ratio(tables), rel=1e-5)
@@ -82,7 +82,7 @@ async def test_small_cells_stop_a_fit_until_they_are_approved_or_the_minimum_is_
 @pytest.mark.usefixtures("programs_with_torch")
 async def test_a_network_gets_exact_tables_of_scores_from_the_site_that_approves_them(shell: Shell) -> None:
     federation = await Federation.of(shell, "bern", "lyon")
-    await asyncio.gather(federation.join("bern"), federation.join("lyon", "--ask"))
+    await asyncio.gather(federation.join("bern"), federation.join("lyon", asks=True))
     await shell.run("site", "schema", "--label", "ill")
     await federation.start("net", "--like", "schema.json", "--rounds", "1")
     await federation.until("net", UserJoined, user="lyon", problem="undecided")

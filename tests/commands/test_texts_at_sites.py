@@ -100,7 +100,7 @@ async def test_sites_approve_send_once_export_and_withdraw(shell: Shell, built_o
     federation = await Federation.of(shell, *SITES)
     for seed, counts in enumerate([USUAL_COUNTS | {"won": 9}, USUAL_COUNTS, USUAL_COUNTS]):
         write_messages(shell.folder / f"{SITES[seed]}.csv", seed, counts)
-    await asyncio.gather(federation.join("bern", "--ask"), federation.join("lyon"), federation.join("oslo"))
+    await asyncio.gather(federation.join("bern", asks=True), federation.join("lyon"), federation.join("oslo"))
     assert "--strategy class-sums" in await shell.run("site", "schema", "--label", "label", "--sites", "lyon,oslo")
 
     async def approved(run: str, *options: str) -> list:

@@ -92,7 +92,7 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
     for command in ("fedbus up", "fedbus site invite oslo"):
         assert "needs the whole fedbus" in await site.output(command, code=1)
 
-    bern = await site.start(join.replace(" --ask", " --code study.py --run own"))
+    bern = await site.start(f"{join} --no-ask --code study.py --run own")
     await federation.join("lyon", "--code", "study.py", "--run", "own")
     await bern.says("is connected")
     await federation.start("own", "--code", "study.py", "--rounds", "2")
@@ -142,7 +142,7 @@ async def check_that_it_reaches_only_its_coordinator(federation: Federation, sit
     port = urlsplit(federation.url).port
     await federation.start("net", "--like", "schema.json", "--rounds", "1")
     (shell.folder / "predict.py").write_text(README_PROGRAM)
-    join = join.replace("--ask", "--no-ask --run net")
+    join += " --no-ask --run net"
     script = f"export PATH={site.programs}; {join} && cd bern/net/model && python ../../../predict.py"
     async with isolated(shell, port, ("/bin/sh", "-c", script)) as bern:
         assert await bern.running.ended(within_s=120) == 0, bern.running.said

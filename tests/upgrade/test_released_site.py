@@ -147,7 +147,9 @@ async def test_the_folder_of_a_released_site_keeps_its_protections_and_approvals
     requests = [*(shell.folder / "bern").glob(".studies/heart.request.json")]
     digests = [json.loads(path.read_bytes())["digest"] for path in requests]
 
-    bern = await federation.join("bern")
+    bern = await federation.join("bern", asks=True)
+    await bern.says("heart: waits for your decision")
+    await shell.run("site", "approve", "heart", "-o", "bern")
     await bern.says("heart: joined")
     for option in ("--without ward", "--min-count 15", "--keep-scores"):
         assert f"{option} still holds" in bern.said

@@ -58,7 +58,9 @@ class Windows:
         assert await running.ended(within_s=WITHIN_S) == code, running.said
         return running.said
 
-    async def join(self, federation: Federation, name: str, *options: str) -> Running:
+    async def join(self, federation: Federation, name: str, *options: str, asks: bool = False) -> Running:
+        if not asks:
+            options = ("--no-ask", *options)
         site = await self.start(
             "site", "join", federation.url, "--token", federation.tokens[name], "-o", name, *options
         )

@@ -63,7 +63,7 @@ async def test_excel_and_parquet_on_windows_give_the_model_that_linux_gives(wind
     held_out = patients(4, 60).replace({"north": "Łódź"})
     polars.DataFrame(held_out.to_dict("list")).write_parquet(folder / "test.parquet")
     data = ("--data", "Łódź 1.xlsx", "--held-out", "test.parquet")
-    bern = await windows.join(federation, "bern", *data, "--ask")
+    bern = await windows.join(federation, "bern", *data, asks=True)
     await federation.join("lyon")
     federation.sites["bern"] = bern
 
@@ -94,7 +94,7 @@ async def test_excel_and_parquet_on_windows_give_the_model_that_linux_gives(wind
         assert b"\r\r" not in written.read_bytes()
 
     # The same site goes on under Linux, and trains the same model.
-    await federation.join("bern", *data, "--no-ask")
+    await federation.join("bern", *data)
     await federation.start("again", "--like", "schema.json", "--rounds", "3", "--seed", "1")
     again = await same_export(federation, "again")
     np.testing.assert_allclose(predictions(again, rows), predictions(model, rows), atol=1e-5)

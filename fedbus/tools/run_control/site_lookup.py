@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Protocol, runtime_checkable
 
@@ -18,9 +18,11 @@ from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.invitations import expired_sites, invited_sites
+from fedbus.data.wording import listed
 
 LISTEN_S = 4 * SITES_EVERY_S
 """Seconds after which a site that no gateway reports counts as away."""
+_SHOWN_SITES = 20
 
 
 @runtime_checkable
@@ -60,6 +62,15 @@ async def site_states(bus: Bus | SiteDirectory) -> list[SiteState]:
                     if state.site in away and _is_informative(state):
                         states[state.site] = state
     return list(states.values())
+
+
+def awaited_approvals(states: Sequence[SiteState]) -> Iterator[str]:
+    """Yield which sites wait for their operators' approval, and what these have to type."""
+    valid = [state for state in states if state.state != "revoked"]
+    if sites := listed([state.site for state in valid if state.withheld == "undecided"], _SHOWN_SITES):
+        yield f"the summary awaits approval at {sites}; the command there: fedbus site approve @summary"
+    if sites := listed([state.site for state in valid if state.undecided], _SHOWN_SITES):
+        yield f"runs await approval at {sites}; the commands there: fedbus site studies, and fedbus site approve NAME"
 
 
 def _away_sites(states: Mapping[str, SiteState]) -> set[str]:

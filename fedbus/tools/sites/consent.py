@@ -82,7 +82,9 @@ class Consent:
         """Log what the request waits for."""
         name = self._request.name
         if waiting == "undecided":
-            log.info("%s: waits for your decision; read it: %s", name, self._book.command("studies", name))
+            read = self._book.command("studies", name)
+            approve = self._book.command("approve", name)
+            log.info("%s: waits for your decision; to read it: %s; to approve it: %s", name, read, approve)
         elif waiting == "declined":
             log.info("%s: is refused, so the site sends nothing for it", name)
         else:

@@ -249,7 +249,7 @@ class FollowedRun:
         site = self._site
         request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
         if site.book.asks and self.feed.finished is None:
-            # Without --ask, the site reads its rows at once anyway, and records its cells then.
+            # With --no-ask, the site reads its rows at once anyway, and records its cells then.
             cells = await self._in_thread("reading the data", partial(cells_to_approve, site.setup, run))
             if cells is not None:
                 request.small_cells = [*cells.small]
@@ -484,10 +484,13 @@ class FollowedRun:
     # Step 5: the export
 
     async def _finish(self, run: SiteRun, consent: Consent, finished: RunFinished) -> None:
-        """Log the outcome, export the models if the run has any and is approved, and delete the work folder."""
+        """Log the outcome, export the models if the run has any for this site, and delete the work folder."""
         outcome = f"{finished.status}: {finished.reason}" if finished.reason else finished.status
         log.info("%s: %s", self._run, outcome)
-        if finished.rounds and not consent.lacking:
+        # A run can end while a site that has taken part waits for a new approval, as after a start without --no-ask.
+        # Nobody can approve it then, and the site would lose the model.
+        has_taken_part = consent.lacking == "undecided" and self._work_folder.exists()
+        if finished.rounds and (has_taken_part or not consent.lacking):
             if self._participant is None:
                 # The export sends nothing to the coordinator, so it may also read data that are not usable for
                 # releases.

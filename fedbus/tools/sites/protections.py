@@ -1,8 +1,7 @@
 """Remember the options that protect a site, so that a start without one of them sends no more than before.
 
 Each start adds its protections to those in the site's folder. Only ``--forget`` ends one, or another value for it.
-Options that loosen, such as ``--allow``, hold for one start. ``--ask`` is in the study book, and ``--epsilon`` in the
-ledger.
+Options that loosen, such as ``--allow`` and ``--no-ask``, hold for one start. ``--epsilon`` is in the ledger.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ async def serve_site(
     *,
     data: DataWatch,
     protections: Protections,
-    asks: bool | None = None,
+    asks: bool,
 ) -> None:
     """Run a site until it is cancelled, or until the only run that it takes part in has ended.
 
@@ -71,7 +71,7 @@ async def serve_site(
         open_learner: creates the object that trains and evaluates for one run.
         data: tracks which version of the site's files may be used.
         protections: the options that the folder has to remember. ``setup`` already follows them.
-        asks: whether each study needs the operator's approval. By default, as at the last start in this folder.
+        asks: whether each study needs the operator's approval.
 
     Raises:
         GatewayRefusedError: the token is wrong or revoked, or the address has no gateway for sites.
@@ -144,14 +144,13 @@ def _keep_budget(budget: RowBudget | None, folder: Path) -> None:
         log.info("%s", line)
 
 
-def _choose_asking(book: StudyBook, asks: bool | None) -> None:
-    """Store the choice of ``--ask`` or ``--no-ask``, and remind the operator of what applies."""
-    if asks is not None:
-        book.set_asking(asks)
-    if not book.asks:
-        log.info("this site takes part in every study that you have not refused; to approve each one first, add --ask")
-    elif asks is None:
-        log.info("this site asks before each study, as it did before in this folder; --no-ask ends that")
+def _choose_asking(book: StudyBook, asks: bool) -> None:
+    """Store whether this start needs approvals, and tell the operator."""
+    book.set_asking(asks)
+    if asks:
+        log.info("this site sends nothing about its data without your approval; --no-ask answers at once")
+    else:
+        log.info("with --no-ask, this site takes part in every study that you have not refused")
 
 
 async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:

@@ -2,7 +2,7 @@
 
 A request has the name of its run, and this life cycle:
 
-1. The site records it with ``enter``. If approvals are on, its ``verdict`` is "undecided", and the site waits.
+1. The site records it with ``enter``. Its ``verdict`` is "undecided", and the site waits, unless it has ``--no-ask``.
 2. The operator calls ``decide`` through ``fedbus site approve`` or ``refuse``.
 3. An approval covers a fixed number of trained tasks and scored models. If the run wants more, ``ask_again`` makes the
    request undecided again.
@@ -46,6 +46,8 @@ Verdict = Literal["approved", "unasked", "undecided", "declined"]
 # These files in ``STUDIES`` store whether approvals are on, and why the data are not in use.
 _ASKS = "asks"
 _HELD_BACK = "held-back"
+_NO = "no"
+"""The only content of ``_ASKS`` that switches approvals off. If the file is lost, the site asks."""
 _COORDINATOR = "coordinator"
 """The file with the address at which a gateway has last admitted the site."""
 
@@ -128,18 +130,19 @@ class StudyBook:
 
     @property
     def asks(self) -> bool:
-        """Whether each request needs an approval. The folder keeps this, so that a restart cannot forget it."""
-        return (self._files / _ASKS).exists()
+        """Whether each request needs an approval. Each start of the site stores this for the operator's commands."""
+        try:
+            return when_free((self._files / _ASKS).read_bytes) != _NO.encode()
+        except FileNotFoundError:
+            return True
 
     def set_asking(self, asks: bool) -> None:
         """Switch approvals on or off. Refusals hold either way."""
-        if asks == self.asks:
+        path = self._files / _ASKS
+        if path.exists() and asks == self.asks:
             return
         write_note(self.folder, "asks" if asks else "does_not_ask", by=operator())
-        if asks:
-            self._write(self._files / _ASKS, "")
-        else:
-            (self._files / _ASKS).unlink()
+        self._write(path, "" if asks else _NO)
 
     @property
     def held_back(self) -> str:

@@ -18,6 +18,7 @@ from fedbus.tools.sites.data_watch import DataVersion
 from fedbus.tools.sites.study_book import SUMMARY, Request
 from fedbus.tools.sites.study_request import summary_request
 
+_SENT = "sent"
 log = logging.getLogger(__name__)
 
 
@@ -37,6 +38,8 @@ class SummaryOffer:
         """The latest usable version of the site's files that ``_offer_newest`` has seen."""
         self._digest = ""
         """The SHA-256 of the summary of ``_version``."""
+        self._was_sent = False
+        """Whether that summary had left before it was offered this time, as in an earlier start."""
         self._rejected = ""
         """The SHA-256 of a summary that the gateway or the budget has refused, so that it is not tried again."""
         self._explained: Waiting | None = None
@@ -108,9 +111,11 @@ class SummaryOffer:
             request = summary_request(site.terms, version.summary)
             if self._would_pay_again():
                 # A restart that omits an option such as --allow changes the summary, and would spend budget again by
-                # accident. A renewed request needs the operator's approval, even at a site without --ask.
+                # accident. A renewed request needs the operator's approval, even at a site with --no-ask.
                 request.renewals = 1
-            self._consent = Consent(site.book, site.book.enter(request))
+            request = site.book.enter(request)
+            self._was_sent = request.progress == _SENT
+            self._consent = Consent(site.book, request)
 
     def _would_pay_again(self) -> bool:
         """Return whether the site has paid for another summary than the present one."""
@@ -124,7 +129,12 @@ class SummaryOffer:
         """Return "undecided", "declined" or "held_back" if the summary must wait, and otherwise None."""
         if self._consent is None:
             return None
-        return self._consent.why_waiting(has_usable_data=self._site.data.usable is not None)
+        has_usable_data = self._site.data.usable is not None
+        waiting = self._consent.why_waiting(has_usable_data=has_usable_data)
+        # After a start with --no-ask, the gateway can have a summary that nobody has approved. If the site withheld it
+        # now, the coordinator would take it for outdated. The gateway's word is not enough, because it could guess.
+        has_arrived = has_usable_data and self._was_sent and self._digest == self._stored_summary
+        return None if waiting == "undecided" and has_arrived else waiting
 
     async def _send_summary(self) -> None:
         """Pay for the summary and send it, unless it was sent or refused. Raise PausedError if its approval ends."""
@@ -150,5 +160,5 @@ class SummaryOffer:
             log.warning("the coordinator does not take the summary: %s", error.message)
             return
         self._stored_summary = self._digest
-        self._site.book.note_progress(SUMMARY, "sent")
+        self._site.book.note_progress(SUMMARY, _SENT)
         log.info("sent the summary of %s", self._site.setup.data)

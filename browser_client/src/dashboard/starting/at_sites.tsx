@@ -48,7 +48,8 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
         <Step title="Each site joins" state={stateAt(2, currentStep)}>
           <p class="lead">
             Send each site the <code>fedbus site join</code> command that the invitation prints. It runs that beside its
-            data, and leaves it running. With <code>--ask</code>, it can approve or refuse each study.
+            data, and leaves it running. It sends the summary of its data after its own{' '}
+            <code>fedbus site approve @summary</code>
           </p>
           <Joined sites={invited} />
         </Step>
@@ -83,7 +84,7 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
           {started.length === 0 && <p class="lead">The run appears here as soon as it has started.</p>}
           {started.map((run) => (
             <p key={run}>
-              <Link to={{ view: 'run', run }}>{run}</Link> has started. A site with <code>--ask</code> joins it after{' '}
+              <Link to={{ view: 'run', run }}>{run}</Link> has started. Each site joins it after its own{' '}
               <code>fedbus site approve {run}</code>
             </p>
           ))}

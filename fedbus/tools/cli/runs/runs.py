@@ -142,6 +142,11 @@ async def _begin(
             "--origin https://shop.example",
             soft_wrap=True,
         )
+    if config.sites:
+        console.print(
+            f"it waits for each site's approval, unless the site has --no-ask: fedbus site approve {run}",
+            soft_wrap=True,
+        )
     if start_round:
         console.print(f"round 1 started; follow it with: fedbus watch {run}")
     else:

@@ -49,14 +49,13 @@ async def invite(
             await store_token(bus, record)
             await revoke_tokens(bus, site, records)
             typer.echo(f"\n# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
-            # A required option comes last. If a mail program breaks the line, the site cannot start without --ask.
-            typer.echo(f"fedbus site join {url} --token {token} --ask --data FILE")
+            typer.echo(f"fedbus site join {url} --token {token} --data FILE")
     errors.print()
     errors.print(
         "Send each site the first paragraph and its own line, privately. A token cannot be shown again.",
         soft_wrap=True,
     )
-    errors.print("With --ask, a site approves each study first.", soft_wrap=True)
+    errors.print("A site sends nothing about its data before its own fedbus site approve.", soft_wrap=True)
     if until:
         errors.print(f"From {until:%Y-%m-%d %H:%M} UTC on, each site needs a new invitation.", soft_wrap=True)
     if not url.startswith("https:"):

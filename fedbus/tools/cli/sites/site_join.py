@@ -20,13 +20,12 @@ def join(
         bool, typer.Option("--show", help="Print the summary of the data that it would send, and end.")
     ] = False,
     ask: Annotated[
-        bool | None,
+        bool,
         typer.Option(
             "--ask/--no-ask",
-            help="Send nothing about the data before fedbus site approve. The site's folder remembers this.",
-            show_default=False,
+            help="Send nothing about the data before fedbus site approve. --no-ask answers at once, for this start.",
         ),
-    ] = None,
+    ] = True,
     epsilon: Annotated[
         float | None,
         typer.Option(

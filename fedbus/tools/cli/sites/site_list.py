@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import typer
+
 from fedbus.tools.analysis.terminal_tables import plain_table
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached, warn_of_restore
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.token_options import for_researchers
-from fedbus.tools.run_control.site_lookup import site_states
+from fedbus.tools.run_control.site_lookup import awaited_approvals, site_states
 
 
 @for_researchers
@@ -23,3 +25,5 @@ async def list_sites() -> None:
             state.site, state.state_in_words, state.summary_in_words, state.studies_in_words, state.budget_in_words
         )
     console.print(table if states else "no sites; invite some with: fedbus site invite NAME...")
+    for line in awaited_approvals(states):
+        typer.echo(line)

@@ -39,7 +39,7 @@ from fedbus.tools.sites.service import serve_site
 from fedbus.tools.sites.study_request import reading_lines
 
 
-def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: Protections, ask: bool | None) -> None:
+def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: Protections, ask: bool) -> None:
     """Run the site until a signal stops it. Without an address, only print what it would send."""
     # Tests can make the site crash at named points. This rejects a misspelt name.
     check_crash_points()

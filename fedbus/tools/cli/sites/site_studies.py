@@ -138,7 +138,7 @@ def _print_table(book: StudyBook) -> None:
     if waiting:
         typer.echo(f"next: {book.command('studies', waiting[0].name)}")
     if not book.asks:
-        typer.echo("this site takes part without asking; to approve each study first, join with --ask")
+        typer.echo("this site takes part without asking; to approve each study first, start it without --no-ask")
 
 
 def _decision(book: StudyBook, request: Request) -> str:

@@ -57,7 +57,9 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return _start_line(data, view)
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
-        case UserJoined(problem="undecided" | "inexact") as data if view.has.study:
+        case UserJoined(problem="undecided") as data:
+            return f"{data.user} waits for its operator's approval: fedbus site approve {data.run}"
+        case UserJoined(problem="inexact") as data if view.has.study:
             return f"{data.user} waits for its operator's decision on the analysis plan"
         case UserJoined() as data:
             examples = (

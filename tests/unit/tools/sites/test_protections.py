@@ -17,7 +17,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.tools.cli.main import app
 from fedbus.tools.cli.sites import site_start
 from fedbus.tools.sites import service
-from fedbus.tools.sites.audit import append_entry
+from fedbus.tools.sites.audit import append_entry, entries_in
 from fedbus.tools.sites.audit_text import audit_lines
 from fedbus.tools.sites.budget import Account, RowBudget
 from fedbus.tools.sites.context import SiteContext
@@ -219,3 +219,19 @@ def test_the_copy_restores_a_ledger_and_a_preview_with_noise_starts_no_budget(si
         site.join()
     shutil.copy(".studies/ledger-copy.json", LEDGER)
     assert RowBudget(Path(), 3).ledger.cost == 0.01
+
+
+def test_a_site_asks_unless_this_start_has_no_ask(site: Site) -> None:
+    request = Request(name="heart", by="ada", digest="0" * 64, lines=[])
+    # The files of installed services have --ask before their options.
+    starts = ("", "--no-ask", "", "--ask --no-ask", "--ask", "")
+    verdicts = [site.join(options).book.verdict(request) for options in starts]
+    assert verdicts == ["undecided", "unasked", "undecided", "unasked", "undecided", "undecided"]
+    notes = [entry["note"] for entry in entries_in(Path())]
+    assert notes == ["asks", "does_not_ask", "asks", "does_not_ask", "asks"]
+
+
+def test_a_folder_without_a_record_of_no_ask_asks(site: Site) -> None:
+    book = site.join("--no-ask").book
+    Path(".studies/asks").unlink()
+    assert book.asks
