@@ -26,10 +26,12 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
     bern, *_ = await asyncio.gather(
         federation.join("bern", *sharing), *(federation.join(name) for name in ("lyon", "oslo", "rome"))
     )
-    assert "rows with this noise tell" in await shell.run("site", "schema", "--label", "ill", "--classes", "0,1")
+    await shell.run("site", "schema", "--label", "ill", "--classes", "0,1")
 
     fit = ("--like", "schema.json", "--model", "additive")
-    await shell.start("run", "start", "--name", "plain", "--sites", "all", *fit)
+    refusal = await shell.run("run", "start", "--name", "plain", "--sites", "all", *fit, code=2, COLUMNS="200")
+    assert re.search(r"--row-epsilon 7\.\d+ for all of it \(errors 1\.\d times", refusal)
+    await shell.start("run", "start", "--name", "plain", "--sites", "all", *fit, "--row-epsilon", "4")
     await federation.until("plain", UserJoined, user="bern", problem="unprotected")
     await shell.run("run", "cancel", "plain")
     said = await federation.start("shared", *fit, "--masked", "--helper", "lyon", "--row-epsilon", "4")
@@ -51,7 +53,9 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
     bern = await federation.join("bern", "--allow", "ward", "--forget", "helper:lyon")
     assert "now runs without --helper lyon:" in bern.said
     assert "@summary: waits for your decision" in bern.said
-    await federation.start("rest", "--like", "schema.json", "--model", "linear")
+    refusal = await shell.run("run", "start", "--from", "shared", code=2, COLUMNS="200")
+    rest = re.search(r"--row-epsilon (\S+) for all", refusal)[1]
+    await federation.start("rest", "--like", "schema.json", "--model", "linear", "--row-epsilon", rest)
     events = await federation.until("rest")
     assert events[-1].status == "completed"
     assert 5 < only(RunStarted, events)[0].config.row_epsilon < 6.5

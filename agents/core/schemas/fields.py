@@ -61,6 +61,7 @@ BEST_BY = field(lambda run: run.best_by)
 STOP_AT = field(lambda run: run.stop_at)
 SITES = field(lambda run: run.sites)
 SKIP_ALONE = field(lambda run: run.skip_alone)  # Sites do not measure what they would reach without the others.
+ROW_EPSILON = field(lambda run: run.row_epsilon)
 CODE_DIGEST = field(lambda run: run.code_digest)
 MASKED = field(lambda run: run.masked)
 

@@ -37,13 +37,14 @@ class PreparedRun:
     """A run that can be started: its config, and the sources of its data and model.
 
     ``note`` explains the defaults that depend on the model, in a sentence. It can be empty. ``earlier`` is the config
-    of the run that the settings are taken from.
+    of the run that the settings are taken from, and ``changes`` are those that the requester has named instead.
     """
 
     config: RunConfig
     sources: AnySources
     note: str = field(default="", compare=False)
     earlier: RunConfig | None = field(default=None, compare=False)
+    changes: Draft | None = field(default=None, compare=False)
 
     @property
     def files(self) -> RunSources:
@@ -92,12 +93,14 @@ def resolve_and_check(
     """
     if draft.written(fields.LABELLER) not in (None, "truth"):
         draft = draft.changed(fields.LABEL_NOISE.to(0.0))
+    changes = None
     if earlier is not None:
+        changes = draft
         draft = merge_settings(earlier, draft)
     run = resolve(draft, folder, origin)
     config = with_all_sites_in_each_total(run.config)
     config = config.model_copy(update={"strategy_settings": check_settings(config).model_dump()})
-    return replace(run, config=config, earlier=earlier)
+    return replace(run, config=config, earlier=earlier, changes=changes)
 
 
 def _resolve(draft: Draft, folder: Path) -> PreparedRun:

@@ -1,10 +1,10 @@
 """Adapt a new run to the privacy budgets that its sites have stated.
 
 A site can limit the ε of differential privacy that all runs together spend on each of its rows. It then takes part only
-in fits, and adds noise to its sums. This module chooses the run's ε, and forecasts what the noise costs. It takes the
-numbers of rows from the sites' summaries.
+in fits, and adds noise to its sums. This module checks the run's ε, which the requester has to choose, and
+forecasts what the noise costs. It takes the numbers of rows from the sites' summaries.
 
-This only spares the coordinator a run that would stall. Each site enforces its budget itself.
+Each site enforces its budget itself. The checks here spare the coordinator a run that stalls, or spends by accident.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable
 from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.fits import MIN_ROW_EPSILON
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -27,13 +28,15 @@ from fedbus.bus.interface import Objects
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.sites.summary import Summary
 from fedbus.data.wording import listed
-from fedbus.statistics.fits.formula import Formula, formula_of
+from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.model import read_model
 from fedbus.statistics.fits.noisy.fit import NoisyFit, noisy_fit_of
-from fedbus.statistics.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly
-from fedbus.statistics.fits.registry import fit_named
+from fedbus.statistics.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly, widening
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunObjects, SiteSources
+
+_PARTS = {3: "a third of that", 2: "half", 1: "all of it"}
+"""The choices that a refusal offers, by the number of such studies that the budget allows."""
 
 
 class SiteBudgets:
@@ -73,8 +76,17 @@ class SiteBudgets:
         """The rows of all sites, if those without a summary are like the others."""
         return mean(self._rows) * self._sites
 
-    def settled(self, config: RunConfig) -> RunConfig:
-        """Return the settings with the noise that the sites need. Raise WrongUsageError if one would refuse the run."""
+    @property
+    def _training_rows(self) -> float:
+        return self._all_rows * (1 - HELD_OUT_SHARE)
+
+    def settled(self, run: PreparedRun, formula: Formula | None) -> RunConfig:
+        """Return the settings with the noise that the sites need.
+
+        Raises:
+            FedbusError: a site would refuse the run, or the requester has not chosen how much it spends.
+        """
+        config = run.config
         if not self._budgets:
             return config
         if not config.fit:
@@ -82,23 +94,52 @@ class SiteBudgets:
                 f"the privacy budget of {listed(self._budgets)} allows only a linear or an additive model",
                 hint="add `sources.model=additive`, or choose other `sites`",
             )
-        # By default, the run spends all that the poorest budget has left. If that is below the smallest allowed ε, the
-        # check below refuses the run and names the site.
-        epsilon = config.row_epsilon or max(self._left, MIN_ROW_EPSILON)
-        lacking = [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < epsilon]
-        if lacking:
-            remedy = "ask for a larger --epsilon"
-            if self._left >= MIN_ROW_EPSILON:
-                remedy = f"use `row_epsilon={self._left:g}`"
-            raise WrongUsageError(
-                f"the run needs ε = {epsilon:g}, and less of the privacy budget is left at {listed(lacking)}",
-                hint=f"{remedy}, or choose other `sites`",
-            )
         # If their sums are masked, several sites can each add only a part of the noise. Each budget states among how
         # many sites at most, and the strictest limit applies. With 1, each site adds all of the noise.
         agreed = min(budget.share_noise for budget in self._budgets.values())
         sharing = min(agreed, config.share_noise or agreed)
-        return config.model_copy(update={"row_epsilon": epsilon, "share_noise": sharing if sharing > 1 else None})
+        config = config.model_copy(update={"share_noise": sharing if sharing > 1 else None})
+
+        # What a study spends is gone for good. So the ε of an earlier run does not count as a choice for this one.
+        is_inherited = run.changes is not None and fields.ROW_EPSILON not in run.changes
+        epsilon = None if is_inherited else config.row_epsilon
+        needed = epsilon or MIN_ROW_EPSILON
+        lacking = [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < needed]
+        if self._left < MIN_ROW_EPSILON:
+            raise WrongUsageError(
+                f"too little of the privacy budget is left at {listed(lacking)}",
+                hint="ask for a larger --epsilon, or choose other `sites`",
+            )
+        if epsilon is None:
+            left = listed(f"{site} ({budget.left:g})" for site, budget in self._budgets.items())
+            message = f"the run needs `row_epsilon`, which it spends for good from the ε that is left at {left}"
+            raise WrongUsageError(message, hint=self._choices(config, formula))
+        if lacking:
+            message = f"the run needs ε = {epsilon:g}, and less of the privacy budget is left at {listed(lacking)}"
+            raise WrongUsageError(message, hint=self._choices(config, formula))
+        return config
+
+    def _choices(self, config: RunConfig, formula: Formula | None) -> str:
+        """Return the ε for some usual parts of what is left, each with the precision that it would give."""
+        choices = []
+        for studies, part in _PARTS.items():
+            # Values of ε do not add up over runs, but their costs do.
+            epsilon = self._left if studies == 1 else epsilon_affordable(cost_of(self._left) / studies)
+            if epsilon < MIN_ROW_EPSILON:
+                continue
+            choice = f"`row_epsilon={epsilon:g}` for {part}"
+            fit = noisy_fit_of(config.model_copy(update={"row_epsilon": epsilon}))
+            if fit and formula and self._rows:
+                choice += f" ({self._precision(fit, formula)})"
+            choices.append(choice)
+        return f"choose {', or '.join(choices)}"
+
+    def _precision(self, fit: NoisyFit, formula: Formula) -> str:
+        """Forecast a fit in a few words. Raise FedbusError if no ε would allow it, as for survival times."""
+        fit.start(formula)
+        if self._training_rows < fit.fewest_rows(formula):
+            return "too much noise for so few rows"
+        return f"errors {widening(fit, formula, self._training_rows):.1f} times as large as without noise"
 
     def notices(self, fit: NoisyFit, formula: Formula) -> Iterator[Notice]:
         """Yield how much budget a fit spends, and how much precision its noise takes away.
@@ -109,24 +150,13 @@ class SiteBudgets:
         fit.start(formula)
         who = f"{fit.sharing} sites together add" if fit.sharing > 1 else "Each site adds"
         yield Notice(f"{who} noise for ε = {fit.epsilon:g}, in {len(fit.stages)} rounds. Only the last gets scores.")
-        if self._budgets:
-            # Values of ε do not add up over runs. ``cost_of`` converts an ε into an amount that does, and
-            # ``epsilon_affordable`` converts back.
-            after = epsilon_affordable(cost_of(self._left) - cost_of(fit.epsilon))
-            if after >= MIN_ROW_EPSILON:
-                yield Notice(f"After this run, a further one can have `row_epsilon={after:g}`.")
-            else:
-                yield Notice(
-                    "This run uses up a site's privacy budget. A smaller `row_epsilon` would keep some.",
-                    is_warning=True,
-                )
         if not self._rows:
             yield Notice("No site has sent a summary, so the cost of the noise is unknown.", is_warning=True)
             return
         # This "cost" is the loss of precision, as in "9,000 rows with this noise tell roughly as much as 800".
         forecast = cost_in_words(fit, formula, self._all_rows)
         # Refuse a fit whose training rows are so few that the noise would drown them.
-        if self._all_rows * (1 - HELD_OUT_SHARE) < fit.fewest_rows(formula):
+        if self._training_rows < fit.fewest_rows(formula):
             raise WrongUsageError(forecast, hint="use fewer columns, a larger `row_epsilon`, or shared noise")
         yield Notice(f"About {forecast}.")
         usual = median(self._rows)
@@ -137,22 +167,11 @@ class SiteBudgets:
             )
 
     def advice(self, dataset: DatasetManifest) -> Iterator[str]:
-        """Yield advice for a coordinator who has just merged the sites' summaries into a description of the columns.
-
-        It says what to check, and forecasts the precision of a run that spends all of the remaining budget, or half.
-        """
+        """Yield what to check in a schema that was merged from summaries with noise."""
         yield (
             f"noise hides rare values at {listed(self._budgets)}: check the classes (--classes names them), and add "
             "missing categories to the file"
         )
-        if dataset.table is None or not self._rows or self._left < MIN_ROW_EPSILON:
-            return
-        formula = formula_of(dataset.table, dataset.scaling)
-        half = epsilon_affordable(cost_of(self._left) / 2)
-        for epsilon, part in ((self._left, "all the budget that is left, and is the default"), (half, "half of it")):
-            if epsilon >= MIN_ROW_EPSILON:
-                forecast = cost_in_words(NoisyFit(fit_named("additive"), epsilon, self._sites), formula, self._all_rows)
-                yield f"--row-epsilon {epsilon:g} spends {part}: {forecast}"
 
 
 async def within_budgets(
@@ -160,14 +179,12 @@ async def within_budgets(
 ) -> tuple[PreparedRun, list[Notice]]:
     """Return a run with the noise that these sites need, and its notices. Raise FedbusError if it cannot work."""
     budgets = await SiteBudgets.of(states, objects)
-    run = replace(run, config=budgets.settled(run.config))
+    has_noise = run.config.row_epsilon or any(state.budget for state in states)
+    base_model = await base_model_of(run, objects) if has_noise and run.config.table_fit else None
+    formula = read_model(base_model).formula if base_model else None
+    run = replace(run, config=budgets.settled(run, formula))
     fit = noisy_fit_of(run.config)
-    if fit is None:
-        return run, []
-    base_model = await base_model_of(run, objects)
-    if not base_model:
-        return run, []
-    return run, [*budgets.notices(fit, read_model(base_model).formula)]
+    return run, [*budgets.notices(fit, formula)] if fit and formula else []
 
 
 async def base_model_of(run: PreparedRun, objects: Objects) -> bytes | None:

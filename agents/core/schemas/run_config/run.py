@@ -241,7 +241,7 @@ class RunConfig(Frozen):
         "Differential privacy for a linear or additive model: sites spend this ε of their budget for each row.",
         ge=MIN_ROW_EPSILON,
         le=MAX_ROW_EPSILON,
-        default_text="all that is left, if a site has a budget",
+        default_text="none; required if a site has a budget",
         group="Sites",
         why_no_form=_NEEDS_FILES,
     )
