@@ -29,10 +29,10 @@ export function joinUser(user: RealUser, data: UserJoined): void {
   // A site that reports a problem does not take part, so its data affect no result.
   if (data.problem !== null) return;
   for (const doubt of data.doubts) user.doubts.add(doubt);
-  // A site with an older fedbus does not report `changed_data` itself. Most changes still show as a number of examples
-  // that differs from the one that it announced before.
-  const areKnown = user.announced !== null && data.examples !== null;
-  if (areKnown && user.announced !== data.examples) user.doubts.add('changed_data');
+  // A site misses changes in a folder that its own code reads, but its number of examples shows most of them. In a fit
+  // it misses none, and that number also changes with its minimum, as when it approves its small cells.
+  const hasOtherCount = user.announced !== null && data.examples !== null && user.announced !== data.examples;
+  if (hasOtherCount && data.fit === null) user.doubts.add('changed_data');
   user.announced = data.examples;
 }
 

@@ -116,6 +116,13 @@ test.each([
   expect(bestRound(view)?.round).toBe(2);
 });
 
+test('a site of a fit has more rows after it approves its small cells, and that is no change', () => {
+  const { view, add } = started();
+  add('user.joined', { user: 'lyon', examples: 795, fit: { min_count: 10 } });
+  add('user.joined', { user: 'lyon', attempt: 2, examples: 800, fit: { min_count: 1 } });
+  expect(doubtsOfUsers(view.real_users.values())).toEqual([]);
+});
+
 test('the doubts of a site outlast its next answer, and another number of examples is a change', () => {
   const { view, add } = started();
   add('user.joined', { user: 'lyon', examples: 800, doubts: ['persons'] });

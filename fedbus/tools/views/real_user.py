@@ -52,8 +52,10 @@ class RealUserView:
         if data.problem:
             return
         self.doubts.update(data.doubts)
-        # A site of an earlier version sends no doubts, but its number of examples shows most changes.
-        if data.examples is not None and self._announced not in (None, data.examples):
+        # A site misses changes in a folder that its own code reads, but its number of examples shows most of them. In a
+        # fit it misses none, and that number also changes with its minimum, as when it approves its small cells.
+        has_other_count = data.examples is not None and self._announced not in (None, data.examples)
+        if has_other_count and data.fit is None:
             self.doubts.add("changed_data")
         self._announced = self.examples = data.examples
         self.held_out = data.held_out
