@@ -13,10 +13,19 @@ from numpy.typing import NDArray
 
 from fedbus.data.checks.persons import has_person_number_name
 from fedbus.data.preparing.table_use import TEXT_COLUMN
+from fedbus.data.sites.personal.columns import personal_kind
 from fedbus.data.tables.content import Content, Contents, read_as
 from fedbus.data.tables.notation import is_code
 from fedbus.data.tables.table import Cells
-from fedbus.data.tables.useless_columns import MANY_ROWS, PERSON_COLUMN, has_sentences, is_id, is_row_number, may_be_id
+from fedbus.data.tables.useless_columns import (
+    ID,
+    MANY_ROWS,
+    PERSON_COLUMN,
+    has_sentences,
+    is_id,
+    is_row_number,
+    may_be_id,
+)
 
 _PERSONAL_NAME = re.compile(r"(?i)(first|last|sur|full|family|given)?[\W_]*name|e-?mail|mrn|ssn")
 _COUNTER_NAME = re.compile(
@@ -73,7 +82,17 @@ def is_free_text(name: str, content: Content) -> bool:
 
 
 def is_id_column(name: str, contents: Contents) -> bool:
-    """Return whether a column of a table names persons or things, or numbers its rows."""
+    """Return whether a site withholds a column as it withholds ids."""
+    return bool(id_kind(name, contents))
+
+
+def id_kind(name: str, contents: Contents) -> str:
+    """Return what a withheld column has, such as "an id" or "phone numbers". It is "" for any other column."""
+    return ID if has_plain_ids(name, contents) else personal_kind(name, contents) or ""
+
+
+def has_plain_ids(name: str, contents: Contents) -> bool:
+    """Return whether a column's header or its counting shows that it names persons or things, or numbers its rows."""
     # A column without a header is usually an exported index.
     return name in contents.table.nameless or has_ids(name, contents[name])
 

@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import ImageFileError
 from fedbus.data.images.image_sources import ImageSource
-from fedbus.data.sites.column_kinds import is_counter, is_id_column, whole_numbers
+from fedbus.data.sites.column_kinds import has_plain_ids, is_counter, whole_numbers
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.days import any_days_in, days_of, is_compact_date, is_date
 from fedbus.data.tables.labelled_cells import compared_cells
@@ -74,7 +74,7 @@ def key_columns(contents: Contents, keys_of: Callable[[tuple[str, ...]], Keys]) 
 
     `keys_of` returns the `row_keys` of some columns.
     """
-    names = [name for name in contents if not is_id_column(name, contents)]
+    names = [name for name in contents if not has_plain_ids(name, contents)]
     # A running number is an id too, whatever its name. Look for it among the distinct rows only, because duplicated
     # rows repeat their number, and the column would then no longer look like a counter.
     distinct_rows = _distinct_rows(keys_of(tuple(names)), contents)

@@ -1,0 +1,126 @@
+"""Judge whether a single cell has a phone number, an e-mail address or a postal address."""
+
+from __future__ import annotations
+
+import re
+
+from fedbus.data.sites.personal.vocabulary import without_accents, word_set
+
+FEWEST_DIGITS = 7
+MOST_DIGITS = 15
+"""Digits of a phone number: from a local one to the longest that ITU-T E.164 allows."""
+_FEWEST_WITH_AREA = 9
+"""Digits of a number with its area code. Dates have eight."""
+
+_EMAIL = re.compile(r"[^\s@]@[\w-]+(?:\.[\w-]+)*\.[^\W\d_]{2}")
+_DIGIT_GROUPS = re.compile(r"(?<![\w.,:/+-])\(?\+?\d[\d ()./-]{5,24}\d(?![\d:]|[.,]\d)")
+_PHONE = re.compile(
+    r"""
+      \(?(?:\+|00)[1-9][\d ()./-]+                  # +49 30 5550123
+    | (?:\d{1,3}[ -]?)?\(\d{2,5}\)[ -]?\d[\d .-]+   # (202) 555-0123
+    | (?:1[ .-])?\d{3}([ .-])\d{3}\1\d{4}           # 202-555-0123
+    | 1\d\d([ -])\d{4}\2\d{4}                       # 138 5555 0123
+    | 0[1-9]\d{0,4}(?:[ ./-]{1,3}\d{2,8}){1,5}      # 030 / 555 01 23
+    """,
+    re.VERBOSE,
+)
+_NO_PHONE = re.compile(
+    r"""
+      \d\d?([./-])\d\d?\1(?:\d\d|\d{4})(?:[ /-].*)? # a date, and a time or a second date
+    | \d\d[./](?:19|20)\d\d\ ?-.*                   # 01/2020 - 06/2020
+    | \d{4,5}-\d{3,4}-\d\d?                         # a National Drug Code
+    | \+?\d+\.\d+ | \+\d{1,3}(?:\.\d{3})+           # an amount
+    """,
+    re.VERBOSE,
+)
+_DIALLED = re.compile(r"[\d ()./+-]+(?:(?:x|ext)[. ]*\d+)?")
+
+
+def _any_of(words: str) -> str:
+    return f"(?:{'|'.join(sorted(word_set(words)))})"
+
+
+_HOUSE = r"\d{1,5}[a-z]?(?:[/-]\d{1,4}[a-z]?)?"
+_WORD = r"[^\W\d_]+[.-]?"
+_STREET_LAST = _any_of(
+    "street st road rd avenue ave lane ln drive boulevard blvd court ct place terrace crescent close way square "
+    "highway hwy parkway pkwy circle trail gardens grove mews alley plaza marg nagar"
+)
+_AFTER_NUMBER = _any_of("rue avenue av boulevard bd chemin impasse allée quai place route calle rua đường jalan")
+_STREET_FIRST = _any_of(
+    "rue avenue av avda avenida boulevard bd chemin impasse allée quai calle carrer carrera camino paseo plaza pasaje "
+    "ronda rua travessa praça alameda estrada viale piazza corso vicolo strada str ul ulica aleja jl jalan đường "
+    "ул улица пр проспект пер вул вулиця οδός λεωφόρος"
+)
+_STREET_ENDING = _any_of(
+    "straße str gasse weg allee platz damm ufer straat laan plein gracht kade dijk singel gatan vägen gränd gata gade "
+    "vej veien vegen katu kuja utca út útja körút ulica cesta sokak sok sk caddesi cad"
+)
+_UNITS = _any_of("mg ml g kg mcg mm cm m km h min day days week weeks month months year years hour hours x")
+_STREET = re.compile(
+    rf"""
+      (?:^|,\ ){_HOUSE},?\ (?!{_UNITS}\b)(?:(?:{_WORD}|\d+(?:st|nd|rd|th))\ ){{1,4}}{_STREET_LAST}\b
+        (?=\.?$|\.?,|.*\d|\.?\ [nsew]{{1,2}}\b|\.?(?:\ {_WORD}){{1,2}}$)                # 12 Example Road
+    | (?:^|,\ ){_HOUSE},?\ (?:bis\ )?{_AFTER_NUMBER}\b\.?\ {_WORD}                      # 12 rue Exemple
+    | (?:^|,\ )(?:{_STREET_FIRST}[.\ ]|via\ |c/)\ ?(?:{_WORD},?\ ?){{1,5}}(?<![^\W\d_])
+        (?:°\ ?)?{_HOUSE}\b(?!\ ?{_UNITS}\b)                                                     # Via Esempio 12
+    | [^\W\d_][\ -]?{_STREET_ENDING}\.?,?\ ?(?:n[or][.:]?\ ?)?{_HOUSE}\b                # Musterstraße 12
+    | ^(?:flat|apt|apartment|suite)\.?\ {_HOUSE},\ .*[^\W\d_]{{3}}
+    | \b(?:p\.?\ ?o\.?\ box|postfach|postbus|apartado|casella\ postale)\ \d
+    | \d.*,\ [a-z]{{2}}\ \d{{5}}(?:-\d{{4}})?$                                          # 12 Elm, NY 10001
+    | \d.*[\ ,][a-z]{{1,2}}\d[a-z\d]?\ \d[a-z]{{2}}$                                    # 12 Elm, London N1 1AA
+    | [^\W\d_]{{3}}\.?,?\ {_HOUSE},\ (?:\d{{4,5}}|\d{{2,4}}[\ -]\d{{2,3}})\ [^\W\d_]{{2}} # Am Markt 1, 10115 Berlin
+    | [路街道巷]\w{{0,3}}\d+[号號] | \d+丁目 | \d+番地 | [가-힣](?:로|길)\ ?\d+
+    """,
+    re.VERBOSE,
+)
+_ANY_STREET = re.compile(rf"\w\ {_STREET_LAST}\b|\b(?:{_STREET_FIRST}|via)\b\.?\ \w|\w[\ -]?{_STREET_ENDING}\b")
+_NUMBER_BESIDE_WORD = re.compile(r"[^\W\d_]{3}\W{1,3}\d|\d[a-z]?\W{1,3}[^\W\d_]{3}")
+_AMOUNT = re.compile(rf"\d ?{_UNITS}\b")
+_LONGEST_CELL = 200
+_BLANKS = re.compile(r"[\s_]+")
+_LINE_BREAK = re.compile(r",?\s*\n")
+
+
+def has_email(cell: str) -> bool:
+    """Return whether a cell contains an e-mail address."""
+    return "@" in cell and _EMAIL.search(cell) is not None
+
+
+def has_phone(cell: str) -> bool:
+    """Return whether a cell contains digits that are grouped as only phone numbers are."""
+    for digits in _DIGIT_GROUPS.findall(cell[:_LONGEST_CELL]):
+        is_long_enough = _FEWEST_WITH_AREA <= _count_digits(digits) <= MOST_DIGITS + len("00")
+        if is_long_enough and _PHONE.fullmatch(digits) and not _NO_PHONE.fullmatch(digits):
+            return True
+    return False
+
+
+def may_be_phone(cell: str) -> bool:
+    """Return whether a cell has enough digits for a phone number, in any groups."""
+    is_dialled = _DIALLED.fullmatch(cell) is not None and not _NO_PHONE.fullmatch(cell.removesuffix(".0"))
+    return is_dialled and _count_digits(cell) >= FEWEST_DIGITS
+
+
+def _count_digits(text: str) -> int:
+    return sum(map(str.isdigit, text))
+
+
+def has_address(cell: str) -> bool:
+    """Return whether a cell has a street with a house number, or a postcode in its place in an address."""
+    return any(map(str.isdigit, cell)) and _STREET.search(_in_one_line(cell)) is not None
+
+
+def has_street(cell: str) -> bool:
+    """Return whether a cell has a word for a street, with or without a house number."""
+    return _ANY_STREET.search(_in_one_line(cell)) is not None
+
+
+def has_word_and_number(cell: str) -> bool:
+    """Return whether a number that is no amount stands beside a word, as in the addresses of any language."""
+    line = _in_one_line(cell)
+    return _NUMBER_BESIDE_WORD.search(line) is not None and _AMOUNT.search(line) is None
+
+
+def _in_one_line(cell: str) -> str:
+    return _BLANKS.sub(" ", _LINE_BREAK.sub(", ", without_accents(cell[:_LONGEST_CELL])))
