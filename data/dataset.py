@@ -25,7 +25,7 @@ from safetensors.numpy import save
 
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading
@@ -43,6 +43,9 @@ SCHEMA_NAME = "schema.json"
 """Schema of a table, which people can read and edit. Programs read it in the manifest."""
 JOURNAL_NAME = "manifest.partial.json"
 """Manifest of the images written so far by a preparation (`fedbus.data.images.writing`) that has not finished."""
+DATASETS = Output("dataset", signature=r'\{\s*"version":\s*\d+,\s*"name":')
+_PARTS = Output("examples", signature=r'.{8}\{"(images|vectors|tokens)":')
+"""They need no receipt, because the manifest has their digests."""
 PART_BYTES = 64 * 1024 * 1024
 """Maximum bytes of the tensor in one file, which bounds the memory needed to read it."""
 MAX_ID = 500
@@ -312,7 +315,7 @@ def write_dataset(
     The schema of a table is also written as `schema.json`.
 
     Raises DatasetError if the examples do not match `header` or `entries`, or if the folder has a `manifest.json` that
-    is not a dataset's. Raises OutputTakenError if it has a `schema.json` that is not a table's.
+    is not a dataset's. Raises OutputTakenError if it would lose a foreign or an edited file.
     """
     form = header.form
     entries = tuple(entries)
@@ -321,8 +324,8 @@ def write_dataset(
             f"the {form.name} are {examples.dtype} {examples.shape}, which does not match {len(entries)} {form}"
         )
     if header.table is not None:
-        # Overwrite an existing file only if it looks like a schema that fedbus wrote.
-        check_output(directory / SCHEMA_NAME, r'\{.*"columns":')
+        _recognise_schema(directory)
+        DATASETS.check(directory / SCHEMA_NAME)
     directory.mkdir(parents=True, exist_ok=True)
     remove_dataset(directory)
     if (directory / MANIFEST_NAME).exists():
@@ -332,29 +335,46 @@ def write_dataset(
     parts = write_parts(directory, form, examples)
     manifest = DatasetManifest.model_validate({**dict(header), "entries": entries, "parts": parts})
     if manifest.table is not None:
-        write_atomically(directory / SCHEMA_NAME, schema_file(manifest.table, manifest.scaling).to_json())
+        DATASETS.write(directory / SCHEMA_NAME, schema_file(manifest.table, manifest.scaling).to_json())
     write_manifest(directory / MANIFEST_NAME, manifest)
     return manifest
+
+
+def check_dataset_outputs(directory: Path) -> None:
+    """Raise OutputTakenError if a folder has a dataset whose manifest or schema has been edited."""
+    DATASETS.check(*DATASETS.written_in(directory))
 
 
 def remove_dataset(directory: Path) -> bool:
     """Remove the files of a complete or incomplete dataset, and return whether there was one. Keep other files.
 
-    The manifest is removed first, so no reader finds a manifest without its files.
+    The manifest is removed first, so no reader finds a manifest without its files. Raises OutputTakenError if the
+    manifest or the schema has been edited.
     """
-    parts: list[DatasetPart] = []
-    existed = False
-    for name in (MANIFEST_NAME, JOURNAL_NAME):
+    manifests = {}
+    for path in (directory / MANIFEST_NAME, directory / JOURNAL_NAME):
         with contextlib.suppress(DatasetError):
-            manifest = read_manifest(directory / name)
-            parts += manifest.parts
-            (directory / name).unlink()
-            if manifest.table is not None:
-                (directory / SCHEMA_NAME).unlink(missing_ok=True)
-            existed = True
-    for part in parts:
-        (directory / part.path).unlink(missing_ok=True)
-    return existed
+            manifests[path] = read_manifest(path)
+    descriptions = [*manifests]
+    if any(manifest.table is not None for manifest in manifests.values()):
+        _recognise_schema(directory)
+        descriptions.append(directory / SCHEMA_NAME)
+    DATASETS.remove(*descriptions)
+    for manifest in manifests.values():
+        for part in manifest.parts:
+            (directory / part.path).unlink(missing_ok=True)
+    return bool(manifests)
+
+
+def _recognise_schema(directory: Path) -> None:
+    """Adopt the schema of a dataset that has no receipt, if the manifest shows that it is unedited."""
+    path = directory / SCHEMA_NAME
+    if not path.is_file() or path in DATASETS.written_in(directory):
+        return
+    with contextlib.suppress(DatasetError):
+        manifest = read_manifest(directory / MANIFEST_NAME)
+        if manifest.table is not None and path.read_bytes() == schema_file(manifest.table, manifest.scaling).to_json():
+            DATASETS.adopt(path)
 
 
 def write_parts(
@@ -373,13 +393,18 @@ def write_part(directory: Path, number: int, first: int, examples: NDArray[Any])
     name = form_name(examples)
     content = save({name: np.ascontiguousarray(examples)})
     path = f"{name}-{number:05d}.safetensors"
+    _PARTS.check(directory / path)
     write_atomically(directory / path, content)
     return DatasetPart(path=path, first=first, count=len(examples), sha256=hashlib.sha256(content).hexdigest())
 
 
-def write_manifest(path: Path, manifest: DatasetManifest) -> None:
-    """Write a manifest atomically: a reader sees the old one or the new one, also after a crash."""
-    write_atomically(path, manifest.model_dump_json(indent=1).encode() + b"\n")
+def write_manifest(path: Path, manifest: DatasetManifest, *, keeps_edits: bool = False) -> None:
+    """Write a manifest atomically: a reader sees the old one or the new one, also after a crash.
+
+    Raises OutputTakenError if the old one has been edited, unless the new one `keeps_edits`.
+    """
+    with DATASETS.writing(path, force=keeps_edits) as file:
+        file.write(manifest.model_dump_json(indent=1).encode() + b"\n")
 
 
 def _verify(path: Path, sha256: str) -> None:
@@ -431,6 +456,7 @@ def write_labels(
         "parts": parts,
         "labeller_score": labeller_score,
     }
-    write_manifest(dataset.directory / MANIFEST_NAME, DatasetManifest.model_validate({**dict(before), **changed}))
+    labelled = DatasetManifest.model_validate({**dict(before), **changed})
+    write_manifest(dataset.directory / MANIFEST_NAME, labelled, keeps_edits=True)
     for part in set(before.parts) - set(parts):
         (dataset.directory / part.path).unlink()

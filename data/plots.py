@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
+from typing import IO
 
 import numpy as np
 from numpy.typing import NDArray
@@ -34,7 +34,7 @@ def counts_table(counts: NDArray[np.int64], users: Sequence[str], classes: Seque
 
 
 def draw_counts(
-    counts: NDArray[np.int64], users: Sequence[str], classes: Sequence[str], path: Path, *, title: str
+    counts: NDArray[np.int64], users: Sequence[str], classes: Sequence[str], file: IO[bytes], *, title: str
 ) -> None:
     """Draw int64 [users, classes] counts of examples as a PNG heat map with a row per user and a column per class."""
     from matplotlib.backends.backend_agg import FigureCanvasAgg
@@ -55,4 +55,4 @@ def draw_counts(
         axes.set_yticks(range(rows), users)
     figure.colorbar(image, label="examples")
     with without_glyph_warnings():
-        figure.savefig(path, format="png", dpi=110)
+        figure.savefig(file, format="png", dpi=110)

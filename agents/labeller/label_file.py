@@ -6,8 +6,6 @@ People can correct it by hand, so it must not be overwritten carelessly.
 
 from __future__ import annotations
 
-import contextlib
-import itertools
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
@@ -16,9 +14,11 @@ from pydantic import TypeAdapter, ValidationError
 from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.label_file import LabelFile
 from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output, OutputTakenError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
+
+LABEL_FILES = Output("label file", signature=r'\{\s*"matched":')
 
 
 def read_label_file(path: Path) -> LabelFile:
@@ -30,12 +30,6 @@ def read_label_file(path: Path) -> LabelFile:
             f"{path} is not a file of matched labels: {describe_error(error)}",
             hint="create one with: fedbus data labels match ANSWERS.json --classes FILE -o OUT.json",
         ) from None
-
-
-def check_label_output(path: Path) -> None:
-    """Raise OutputTakenError if ``path`` is a file with other content than matched labels."""
-    # A label file is recognised by its first key.
-    check_output(path, r'\{\s*"matched":')
 
 
 def read_earlier(
@@ -50,10 +44,10 @@ def read_earlier(
         classes: the classes of the new file.
 
     Raises:
-        OutputTakenError: the file is not a label file.
+        OutputTakenError: the file is not a label file, or has been changed in an editor.
         LabelsFileError: it is malformed, or has manually corrected labels that the new file cannot take over.
     """
-    check_label_output(path)
+    LABEL_FILES.check(path)
     if not path.is_file() or not path.stat().st_size:
         return None
     earlier = read_label_file(path)
@@ -64,19 +58,21 @@ def read_earlier(
     return earlier
 
 
-def kept_aside(path: Path) -> Path:
-    """Copy a file to the first free name next to it, such as ``labels.json.1``, and return the path of the copy."""
-    for number in itertools.count(1):
-        copy = path.with_name(f"{path.name}.{number}")
-        with contextlib.suppress(FileExistsError), copy.open("xb") as file:
-            file.write(path.read_bytes())
-            return copy
-    raise AssertionError("numbers do not end")
-
-
 def write_label_file(file: LabelFile, path: Path) -> None:
-    """Write the file atomically: after a crash there is the old file or the new one."""
-    write_atomically(path, (file.model_dump_json(indent=2) + "\n").encode())
+    """Write a new label file atomically. Raise OutputTakenError if ``path`` is a foreign or an edited file."""
+    LABEL_FILES.write(path, _content(file))
+
+
+def update_label_file(file: LabelFile, path: Path) -> None:
+    """Write a file back that was read from ``path``. If it was changed in an editor, it still counts as edited."""
+    try:
+        write_label_file(file, path)
+    except OutputTakenError:
+        write_atomically(path, _content(file))
+
+
+def _content(file: LabelFile) -> bytes:
+    return (file.model_dump_json(indent=2) + "\n").encode()
 
 
 def read_raw_labels(path: Path) -> dict[str, str | None]:

@@ -23,6 +23,7 @@ from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, DEFAULT_URL, BusSettings
 from fedbus.bus.process.files import write_private
 from fedbus.bus.process.logs import without_login
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR, READER
 from fedbus.bus.schemas.tokens import operators_token, own_helpers_token
 
@@ -33,6 +34,7 @@ FILE_NAME = "connection.json"
 GATEWAY_FILE = "gateway.url"
 HELPERS = "helpers"
 """Folder in the store with a folder for each helper."""
+_CONNECTIONS = Output("connection", signature=r'\{\s*"nats_url":')
 _LOGINS = ("NATS_USER", "NATS_PASSWORD", "NATS_TOKEN", "NATS_CREDS")
 
 
@@ -101,6 +103,7 @@ class InstanceInfo(BaseModel):
 
     def write(self, store: Path, *, replace: bool = True) -> None:
         """Write ``connection.json`` to the folder ``store``. With ``replace=False``, keep an existing file."""
+        _CONNECTIONS.check(store / FILE_NAME)
         store.mkdir(parents=True, exist_ok=True)
         text = self.model_dump_json(indent=2)
         if replace:

@@ -118,7 +118,7 @@ def build_artifacts(
     Raises:
         TrainModeError: the training mode is unknown or does not fit the model.
         ExportError: an option is out of range, the model cannot be exported, or the target is unsuitable.
-        OutputTakenError: the target contains a file that no build wrote, with the name of an artifact file.
+        OutputTakenError: the target has a foreign or an edited file with the name of an artifact file.
         ClassNamesError: a class name is too long.
         SelfCheckError: the exported files compute other results than torch, or results are not finite.
     """

@@ -22,10 +22,10 @@ from fedbus.artifacts.manifest import (
     ArtifactFile,
     ArtifactManifest,
 )
-from fedbus.bus.process.digests import sha256_of
+from fedbus.bus.process.digests import cached_sha256_of, sha256_of
 from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import NO_CONTENT, check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import TOKENIZER_NAME
@@ -62,8 +62,8 @@ The two `exact_` files exist only when the backbone is stored as float16 or int8
 build's checks and for exports of the trained model.
 The `half_` files compute in float16. The `_model` files and the checkpoints are for onnxruntime's training build.
 """
-_MANIFEST_START = r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":'
-"""Matches the first lines of an artifact manifest, to tell it from another program's file of the same name."""
+ARTIFACTS = Output("artifacts", signature=r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":')
+"""Only the manifest is in the receipt, because it has the digests of the other files."""
 _PROGRESS_NAME = "build.partial.json"
 """Name of a file that exists while a new build is moved into place. It lists the files of this build and the last."""
 _LOCK_WAIT_S = 60
@@ -101,7 +101,7 @@ def staging(directory: Path) -> Iterator[Path]:
 
     Raises:
         ExportError: the target contains a dataset, cannot be created, or stays locked by another build.
-        OutputTakenError: the target contains a file that no build wrote, with the name of an artifact file.
+        OutputTakenError: the target has a foreign or an edited file with the name of an artifact file.
     """
     new = not directory.exists()
     try:
@@ -152,19 +152,24 @@ def _locked(directory: Path) -> Iterator[None]:
 def _built_files(directory: Path) -> set[str]:
     """Return the names of the files that earlier builds wrote into a folder.
 
-    Raises OutputTakenError when a file that no build wrote has the name of an artifact file.
+    Raises OutputTakenError when a foreign or an edited file has the name of an artifact file.
     """
-    check_output(directory / MANIFEST_NAME, _MANIFEST_START)
-    built: set[str] = set()
-    for name in (MANIFEST_NAME, _PROGRESS_NAME):
-        with suppress(FileNotFoundError, ValueError):
-            files = json.loads((directory / name).read_bytes())["files"]
-            built |= {file["path"] for file in files.values() if file is not None}
-    for name, _ in FILES.values():
-        if name not in built:
-            # No build lists this file, so it may be overwritten only if it is missing or empty.
-            check_output(directory / name, NO_CONTENT)
+    ARTIFACTS.check(directory / MANIFEST_NAME)
+    digests = _listed_in(directory / MANIFEST_NAME)
+    built = set(_listed_in(directory / _PROGRESS_NAME))
+    present = [name for name, _ in FILES.values() if (directory / name).is_file()]
+    built |= {name for name in present if cached_sha256_of(directory / name) == digests.get(name)}
+    ARTIFACTS.check(*(directory / name for name in present if name not in built))
     return built
+
+
+def _listed_in(path: Path) -> dict[str, str | None]:
+    """Return the digest of each file that a manifest or a list of an unfinished build names."""
+    try:
+        files = json.loads(path.read_bytes())["files"]
+    except (FileNotFoundError, ValueError):
+        return {}
+    return {file["path"]: file.get("sha256") for file in files.values() if file is not None}
 
 
 def _exchange(staged: Path, directory: Path, earlier: set[str]) -> None:
@@ -185,5 +190,5 @@ def _exchange(staged: Path, directory: Path, earlier: set[str]) -> None:
         os.replace(staged / name, directory / name)
     for name in earlier - built:
         (directory / name).unlink(missing_ok=True)
-    write_atomically(directory / MANIFEST_NAME, manifest)
+    ARTIFACTS.write(directory / MANIFEST_NAME, manifest)
     (directory / _PROGRESS_NAME).unlink()

@@ -10,8 +10,6 @@ from fedbus.artifacts.model_specs import ImageSpec, target_scale_in
 from fedbus.data.tables.schema import Scaling
 
 MODEL_INFO = "model_info.json"
-MODEL_INFO_START = r'\{\s*"task_type":'
-"""Regular expression by which such a file is recognised. It relies on `task_type` being the first key."""
 
 
 def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:

@@ -17,7 +17,8 @@ from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
 
 LIBRARY = "https://cdn.jsdelivr.net/npm/@huggingface/transformers@4.3.2"
 TOKENIZER_CONFIG = "tokenizer_config.json"
-WEB_GRAPHS = {"fp32": Path("onnx/model.onnx"), "q8": Path("onnx/model_quantized.onnx")}
+WEB_FOLDER = Path("onnx")
+_WEB_GRAPHS = {"fp32": WEB_FOLDER / "model.onnx", "q8": WEB_FOLDER / "model_quantized.onnx"}
 """Where transformers.js looks for the graph, by its name for the type of the weights."""
 
 
@@ -36,15 +37,9 @@ def suits_web(manifest: ArtifactManifest, config: Mapping[str, Any] | None) -> b
     return "pretrained_cfg" not in config and processor_settings(manifest) == plain_settings(manifest)
 
 
-def remove_web_graphs(folder: Path) -> None:
-    """Delete the graphs of an earlier export, which the new configuration would not name."""
-    for path in WEB_GRAPHS.values():
-        (folder / path).unlink(missing_ok=True)
-
-
 def web_graph(folder: Path, *, eight_bits: bool) -> Path:
     """Return the path for the graph."""
-    return folder / WEB_GRAPHS[_weight_type(eight_bits=eight_bits)]
+    return folder / _WEB_GRAPHS[_weight_type(eight_bits=eight_bits)]
 
 
 def _weight_type(*, eight_bits: bool) -> str:

@@ -32,6 +32,7 @@ from fedbus.bus.process.disks import is_full, until_room
 from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.files import remove_half_written, write_private
 from fedbus.bus.process.installation import install_command
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import OPERATOR
 
@@ -43,6 +44,9 @@ LOCK_S = 0.5
 """Seconds to wait for a locked store, because the broker of a killed process may still be stopping."""
 MEMBER_PREFIX = "fedbus-"
 """Begins the names of the brokers in a cluster on one machine."""
+_CONFIG = "nats-server.conf"
+_CONFIGS = Output("config of a broker", signature=r'server_name: \S+\nhost: "')
+"""It gets no receipt, whose loss in a power failure would keep the broker from starting."""
 _POLL_S = 0.02
 """Seconds between checks whether the store is unlocked or the broker is ready."""
 log = logging.getLogger(__name__)
@@ -222,11 +226,13 @@ async def embedded_server(
 
     Raises:
         StoreLockedError: another process uses the store.
+        OutputTakenError: the store is the folder of another nats-server.
         PortTakenError: ``port`` is in use, or this process may not use it.
         HostUnusableError: ``port`` is not 0, and ``host`` is not an address of this machine.
         ServerStartError: nats-server is not installed, ended, or was not ready in time. The message has the end of its
             log.
     """
+    _CONFIGS.check(store / _CONFIG)
     async with _locked(store) as lock:
         if port:
             check_port_free(host, port, hint="choose another port for the broker, or 0 for a free one")
@@ -318,7 +324,7 @@ def _load_or_create(path: Path, create: Callable[[], str]) -> str:
 
 def _write_config(store: Path, host: str, port: int, blocks: str, name: str) -> Path:
     """Write the config and return its path. With the port -1, nats-server picks a free one and writes it to a file."""
-    config = store / "nats-server.conf"
+    config = store / _CONFIG
     write_private(
         config,
         f"""server_name: {name}

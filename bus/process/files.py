@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import re
 import shutil
@@ -30,7 +31,7 @@ def replacing(path: Path, *, durable: bool = True, mode: int = 0o666) -> Iterato
             are written often, because it is slow.
         mode: permissions of the file from its creation on, before the umask applies.
     """
-    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}.{os.getpid()}.tmp")
+    temporary = temporary_beside(path)
     try:
         with open(create_file(temporary, mode), "wb") as stream:
             yield stream
@@ -40,6 +41,16 @@ def replacing(path: Path, *, durable: bool = True, mode: int = 0o666) -> Iterato
         when_free(lambda: os.replace(temporary, path))
     finally:
         temporary.unlink(missing_ok=True)
+
+
+def temporary_beside(path: Path) -> Path:
+    """Return a new hidden name in the same folder, from which a file can be renamed atomically."""
+    return path.with_name(f".{path.name}.{os.urandom(4).hex()}.{os.getpid()}.tmp")
+
+
+def is_temporary(path: Path) -> bool:
+    """Return whether a file has a name from ``temporary_beside``."""
+    return _TEMPORARY_NAME.fullmatch(path.name) is not None
 
 
 def write_atomically(path: Path, content: bytes, *, durable: bool = True) -> None:
@@ -55,6 +66,19 @@ def write_private(path: Path, text: str) -> None:
     """Replace ``path`` with a file that only its owner can read, even while it is being written."""
     with replacing(path, durable=False, mode=0o600) as stream:
         stream.write(text.encode())
+
+
+def kept_aside(path: Path) -> Path:
+    """Return a copy of a file under a name such as ``labels.json.1``. It overwrites nothing, and repeats no copy."""
+    content = path.read_bytes()
+    for number in itertools.count(1):
+        copy = path.with_name(f"{path.name}.{number}")
+        with contextlib.suppress(FileExistsError), copy.open("xb") as file:
+            file.write(content)
+            return copy
+        if copy.is_file() and copy.read_bytes() == content:
+            return copy
+    raise AssertionError("numbers do not end")
 
 
 def remove_half_written(folder: Path) -> None:

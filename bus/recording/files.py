@@ -18,10 +18,10 @@ from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.process.outputs import check_output
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.lines import (
     FORMAT,
+    RECORDINGS,
     Header,
     Include,
     NoHeaderError,
@@ -101,11 +101,6 @@ def check_recording_name(path: Path) -> None:
         raise RecordingNameError(f"{path.name} cannot be a recording", hint="let its name end in .jsonl or .jsonl.gz")
 
 
-def check_recording_output(path: Path) -> None:
-    """Raise OutputTakenError if ``path`` is a file with other content than a recording."""
-    check_output(path, r'\{"fedbus-recording":')
-
-
 async def record(
     bus: EventBus,
     run: str,
@@ -132,11 +127,11 @@ async def record(
     Raises:
         ObjectMissingError, ObjectCorruptError, ObjectTimeoutError: an object that the recording needs cannot be read.
         RecordingNameError: ``path`` has another ending.
-        OutputTakenError: ``path`` is a file with other content than a recording.
+        OutputTakenError: ``path`` is another file than a recording, or has been edited.
         FedbusError: the run has no events, or a document that its events refer to is not valid.
     """
     check_recording_name(path)
-    check_recording_output(path)
+    RECORDINGS.check(path)
     events = [stored async for stored in stored_events(bus, events_of(run))]
     if not events:
         raise FedbusError(
@@ -149,7 +144,6 @@ async def record(
     else:
         refs = [ref async for ref in read_needed_objects(bus, events, include, gone)]
     refs = [ref for ref in refs if ref.sha256 not in gone]
-    path.parent.mkdir(parents=True, exist_ok=True)
     with writing(path) as file:
         for line in lines_before_objects(run, "summary" if select else include, events, len(refs)):
             file.write(line)

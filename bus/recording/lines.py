@@ -21,13 +21,14 @@ from typing import IO, Any, Literal, cast
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.process.files import replacing
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.recording.gzip_lines import GzipLines
 from fedbus.bus.schemas.envelope import TYPE_PREFIX, Stored
 from fedbus.bus.schemas.payload import payload_of
 from fedbus.bus.schemas.subjects import event_subject
 from fedbus.bus.schemas.values import Name, Ref, RefWithin
 
+RECORDINGS = Output("recording", signature=r'\{"fedbus-recording":')
 FORMAT = 2
 """The format that this version writes."""
 OLDEST_FORMAT = 1
@@ -207,7 +208,7 @@ def object_line(ref: Ref, data: bytes) -> bytes:
 @contextlib.contextmanager
 def writing(path: Path) -> Iterator[IO[bytes]]:
     """Open a file that appears complete or not at all. Compression has no timestamp, so the bytes are repeatable."""
-    with replacing(path) as raw:
+    with RECORDINGS.writing(path) as raw:
         if path.suffix != ".gz":
             yield raw
             return

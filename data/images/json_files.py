@@ -14,8 +14,7 @@ from typing import IO, Any
 
 from PIL import Image
 
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.data.dataset import Dataset
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import ExchangeError, ImageFileError, reading
@@ -24,28 +23,22 @@ from fedbus.data.wording import printable, some_of
 
 LABELS_NAME = "train.json"
 IMAGES_NAME = "train_base64images.json"
-_OWN_FILES = {LABELS_NAME: r'\{(\n"|\}\n\Z)', IMAGES_NAME: r'\{\n"'}
-"""Patterns for the beginning of files that ``export_dataset`` wrote, and may therefore overwrite.
-
-They have one line per entry without indentation. The file with the labels can also be an empty object.
-"""
+_EXPORTS = Output("exported images")
 
 
 def export_dataset(dataset: Dataset, directory: Path) -> tuple[Path, Path]:
     """Write a dataset's labels and its images (as PNG) into the two files, and return their paths.
 
     The file with the labels lacks images without a label. Raises DatasetError if the examples are not images, and
-    OutputTakenError if a file of one of these names exists and fedbus did not write it.
+    OutputTakenError if a foreign or an edited file has one of these names.
     """
-    for name, pattern in _OWN_FILES.items():
-        check_output(directory / name, pattern)
-    directory.mkdir(parents=True, exist_ok=True)
+    paths = directory / LABELS_NAME, directory / IMAGES_NAME
+    _EXPORTS.check(*paths)
     entries = dataset.manifest.entries
     labels = {entry.id: entry.label for entry in entries if entry.label is not None}
     urls = {entry.id: _data_url(image) for entry, image in zip(entries, dataset.images, strict=True)}
-    paths = directory / LABELS_NAME, directory / IMAGES_NAME
     for path, content in zip(paths, (labels, urls), strict=True):
-        write_atomically(path, (json.dumps(content, ensure_ascii=False, indent=0) + "\n").encode())
+        _EXPORTS.write(path, (json.dumps(content, ensure_ascii=False, indent=0) + "\n").encode())
     return paths
 
 

@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 from fedbus.bus.schemas.values import MAX_CLASS_NAME
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import (
+    DATASETS,
     JOURNAL_NAME,
     MANIFEST_NAME,
     MAX_ID,
@@ -108,7 +109,7 @@ def prepare(
     write_manifest(directory / MANIFEST_NAME, manifest)
     for path in old_files.difference(part.path for part in manifest.parts):
         (directory / path).unlink(missing_ok=True)
-    (directory / JOURNAL_NAME).unlink(missing_ok=True)
+    DATASETS.remove(directory / JOURNAL_NAME)
     return manifest
 
 

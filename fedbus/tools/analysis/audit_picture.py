@@ -22,8 +22,6 @@ from matplotlib.patches import Rectangle
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.data.matplotlib_text import drawable, without_glyph_warnings
 
-SOFTWARE = "fedbus audit-privacy"
-"""Metadata near the beginning of each PNG, by which the command recognises the files that it may replace."""
 _INK = "#171a26"
 _GREY = "#555c72"
 _RED = "#b42318"
@@ -118,7 +116,7 @@ class _Sheet:
         self._axes.set(xlim=(0, _WIDTH), ylim=(round(height), 0))
         stream = io.BytesIO()
         with without_glyph_warnings():
-            self._figure.savefig(stream, format="png", dpi=_DPI, metadata={"Software": SOFTWARE})
+            self._figure.savefig(stream, format="png", dpi=_DPI)
         return stream.getvalue()
 
     def _captioned(self, left: float, top: float, pixels: str, caption: str, colour: str) -> None:

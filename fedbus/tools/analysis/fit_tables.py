@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
 from fedbus.agents.core.schemas.fits import WARNING, Effect, FitResult
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
 from fedbus.data.wording import number_of, one_line
 from fedbus.tools.analysis.estimate_text import p_text, ratio_of
 from fedbus.tools.analysis.result_table import ResultTable, as_csv
@@ -16,8 +13,6 @@ from fedbus.tools.analysis.text_tables import TextTable
 COEFFICIENTS = "coefficients.csv"
 NOTES = "coefficients-notes.txt"
 _NOTES_HEADING = f"Notes on {COEFFICIENTS}"
-FIT_FILES = {COEFFICIENTS: "outcome,column,level,", NOTES: _NOTES_HEADING}
-"""How each file begins."""
 _INTERCEPT = "(intercept)"
 _SHOWN_EFFECTS = 60
 """Most effects in the terminal. The files have all."""
@@ -43,15 +38,10 @@ def coefficients_table(result: FitResult) -> ResultTable:
     return ResultTable(columns | dict.fromkeys(warnings, str), rows, notes=tuple(result_in_words(result)))
 
 
-def write_coefficients(result: FitResult, folder: Path) -> list[Path]:
-    """Write ``coefficients.csv`` and its notes. Raise OutputTakenError if fedbus did not write such a file there."""
-    table = folder / COEFFICIENTS
-    notes = folder / NOTES
-    for name, beginning in FIT_FILES.items():
-        check_output(folder / name, beginning)
-    write_atomically(notes, ("\n\n".join([_NOTES_HEADING, *result_in_words(result)]) + "\n").encode())
-    write_atomically(table, as_csv(coefficients_table(result)).encode())
-    return [table, notes]
+def coefficient_files(result: FitResult) -> dict[str, bytes]:
+    """Return ``coefficients.csv`` and its notes by their names."""
+    notes = "\n\n".join([_NOTES_HEADING, *result_in_words(result)]) + "\n"
+    return {COEFFICIENTS: as_csv(coefficients_table(result)).encode(), NOTES: notes.encode()}
 
 
 def _ratios(effect: Effect, step: float = 1.0) -> list[float]:

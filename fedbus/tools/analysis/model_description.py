@@ -16,8 +16,6 @@ from fedbus.data.catch_all import catch_all_of
 from fedbus.data.wording import first_of, markdown_text, size_text
 from fedbus.tools.analysis.run_model import RunModel
 
-EXPORT_MARK = "Trained by federated learning:"
-"""Words in every README.md that ``write_model`` writes. They identify a folder as an earlier export."""
 _REFITTED = (
     "The fit uses all complete rows, also the test rows. "
     "So each site in it first removed the influence of its test rows, and scored that version of the model."
@@ -51,7 +49,7 @@ def introduction(model: RunModel) -> str:
     doubts = [with_package_pages(doubt) for doubt in model.doubts if doubt not in in_result]
     text = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in doubts)
     text += (
-        f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
+        f"Trained by federated learning: this is the {name} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."
     )
     # The caveat is about the training examples, so it does not apply to the base model.

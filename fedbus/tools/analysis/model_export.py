@@ -5,16 +5,19 @@ The type of its manifest decides which formats are possible.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
 from fedbus.artifacts.exported.inference import inference_pieces
-from fedbus.artifacts.exported.model_info import MODEL_INFO, MODEL_INFO_START, describe_info, model_info
+from fedbus.artifacts.exported.model_info import MODEL_INFO, describe_info, model_info
 from fedbus.artifacts.exported.pretrained import (
+    ADAPTER_WEIGHTS,
     CARD,
+    WEIGHTS,
     find_config,
     is_own,
     whole_tensors,
@@ -25,21 +28,21 @@ from fedbus.artifacts.exported.pretrained import (
     write_tokenizer,
 )
 from fedbus.artifacts.exported.usage import usage_section
-from fedbus.artifacts.exported.web_files import remove_web_graphs, suits_web, web_graph, web_usage, write_web_settings
+from fedbus.artifacts.exported.web_files import WEB_FOLDER, suits_web, web_graph, web_usage, write_web_settings
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
-from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import link_or_copy, replacing, write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import markdown_text
 from fedbus.statistics.fits.model import read_model
-from fedbus.tools.analysis.fit_tables import write_coefficients
-from fedbus.tools.analysis.model_description import EXPORT_MARK, describe_precision, describe_predicting, introduction
+from fedbus.tools.analysis.fit_tables import coefficient_files
+from fedbus.tools.analysis.model_description import describe_precision, describe_predicting, introduction
 from fedbus.tools.analysis.run_model import ExportFormat, RunModel
 
+MODELS = Output("model")
 INFERENCE = "inference.onnx"
 PARAMETERS = "parameters.f32"
 Measuring = Callable[[Path], str]
@@ -48,51 +51,40 @@ Measuring = Callable[[Path], str]
 DEFAULT_FORMS = (ExportFormat.ONNX, ExportFormat.SAFETENSORS, ExportFormat.RAW)
 CODE_FORMS = (ExportFormat.SAFETENSORS, ExportFormat.RAW)
 """The formats of a model that has no graph."""
+_MAIN_FILES = {
+    ExportFormat.ONNX: INFERENCE,
+    ExportFormat.INT8: INFERENCE,
+    ExportFormat.SAFETENSORS: WEIGHTS,
+    ExportFormat.ADAPTER: ADAPTER_WEIGHTS,
+    ExportFormat.RAW: PARAMETERS,
+}
 
 
-class ExportFolderError(FedbusError):
-    """`fedbus model export` writes only into an empty folder or one with an earlier export.
+def check_model_outputs(out: Path, forms: Collection[ExportFormat] = (ExportFormat.ONNX,)) -> None:
+    """Raise OutputTakenError if an export into ``out`` would be refused, as far as that is known without the model."""
+    names = [_MAIN_FILES[form] for form in forms]
+    MODELS.check(*(out / name for name in (CARD, MODEL_INFO, *names)), *exported_files(out))
 
-    Choose another folder with `-o`.
+
+@contextmanager
+def replacing_export(out: Path, sha256: str) -> Iterator[Path]:
+    """Yield a folder for the files of the model with this digest, which move into ``out`` at the end of the block.
+
+    Other formats of the same model stay, and the files of another model are deleted.
     """
-
-    code = "export_folder"
-
-
-def check_folder(out: Path) -> None:
-    """Check that ``out`` does not exist, is an empty folder, or has an earlier export.
-
-    Raises:
-        ExportFolderError: ``out`` is a file, or a folder that has files but no earlier export.
-    """
-    if out.is_dir():
-        is_export = any((out / name).is_file() for name in (INFERENCE, PARAMETERS)) or _is_ours(out / CARD)
-        if is_export or not any(out.iterdir()):
-            return
-        raise ExportFolderError(f"{out} is not empty and has no earlier export", hint="choose a new folder with -o")
-    if out.exists():
-        raise ExportFolderError(f"{out} is not a folder", hint="choose a new folder with -o")
+    card = out / CARD
+    is_same_model = card.is_file() and sha256.encode() in card.read_bytes()
+    outdated = [] if is_same_model else exported_files(out)
+    with MODELS.staging(out, outdated=outdated) as staged:
+        yield staged
+        if (staged / WEB_FOLDER).exists():
+            # The new configuration names only the new graph for transformers.js.
+            outdated += MODELS.written_in(out / WEB_FOLDER)
 
 
-def check_model_outputs(out: Path) -> None:
-    """Check that the ONNX file and those that describe it can be written into ``out``, which may have other files.
-
-    Raises:
-        OutputTakenError: a file of one of these names exists, and fedbus did not write it.
-    """
-    # Each pattern matches the beginning of the file as fedbus writes it. ONNX names the producer in its first bytes.
-    check_output(out / INFERENCE, r".{0,16}fedbus")
-    check_output(out / SCHEMA_NAME, r'\{.*"columns":')
-    check_output(out / MODEL_INFO, MODEL_INFO_START)
-    check_output(out / CARD, f".*{EXPORT_MARK}")
-
-
-def _is_ours(card: Path) -> bool:
-    """Return whether ``write_model`` wrote this README.md."""
-    try:
-        return EXPORT_MARK in card.read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return False
+def exported_files(out: Path) -> list[Path]:
+    """Return the files of earlier exports in a folder."""
+    return [*MODELS.written_in(out), *MODELS.written_in(out / WEB_FOLDER)]
 
 
 def possible_formats(model: RunModel) -> tuple[tuple[ExportFormat, ...], str]:
@@ -130,8 +122,23 @@ def write_model(
         measure: called with the ONNX file of the format ``int8``.
 
     Raises:
-        ModelExportError: the model cannot be written in one of the formats. No file of that format is left behind.
+        ModelExportError: the model cannot be written in one of the formats.
+        OutputTakenError: it would replace a foreign or an edited file. After either error, ``out`` is unchanged.
     """
+    with replacing_export(out, model.sha256) as staged:
+        paths = write_model_files(model, staged, forms, bases=bases, measure=measure)
+    return [out / path.relative_to(staged) for path in paths]
+
+
+def write_model_files(
+    model: RunModel,
+    out: Path,
+    forms: Collection[ExportFormat],
+    *,
+    bases: tuple[Path, ...] = (),
+    measure: Measuring = lambda file: "",
+) -> list[Path]:
+    """Do as ``write_model`` does, in the folder of ``replacing_export``."""
     if isinstance(model.manifest, CodeManifest):
         return _write_code_model(model, model.manifest, out, forms, introduction(model))
     if isinstance(model.manifest, FitManifest):
@@ -154,12 +161,10 @@ def _write_graph_model(
     config = find_config(manifest, model.weights, bases) if is_pretrained else None
     is_for_web = has_onnx and (eight_bits or is_pretrained) and suits_web(manifest, config)
     paths = []
-    # Write this format first, because it is not possible for every model. An error then leaves no other files behind.
     if config is not None:
         paths += write_pretrained(out, manifest, model.weights, config)
     elif ExportFormat.SAFETENSORS in forms:
         paths += write_state(out, manifest, model.weights)
-    out.mkdir(parents=True, exist_ok=True)
     if has_onnx:
         paths += _write_graphs(model, manifest, out, eight_bits=eight_bits, is_for_web=is_for_web)
     paths += write_tokenizer(out, model.files)
@@ -204,7 +209,6 @@ def _write_graphs(
     write(out / INFERENCE, for_web=False)
     if not is_for_web:
         return [out / INFERENCE]
-    remove_web_graphs(out)
     for_web = web_graph(out, eight_bits=eight_bits)
     for_web.parent.mkdir(exist_ok=True)
     if isinstance(manifest.model, ImageSpec):
@@ -228,7 +232,6 @@ def _write_code_model(
             f"only the sites' own code knows this model, so it has no format {others[0]}",
             hint="use --format safetensors or raw",
         )
-    out.mkdir(parents=True, exist_ok=True)
     paths = [write_tensors(out, manifest, model.trained)] if ExportFormat.SAFETENSORS in forms else []
     sections = [f"# {markdown_text(manifest.name)}", about]
     if paths:
@@ -253,8 +256,10 @@ def _write_fit(
         )
     if others := sorted(set(forms) - {ExportFormat.ONNX}):
         raise ModelExportError(f"a model from sums has no format {others[0]}", hint="use --format onnx")
-    out.mkdir(parents=True, exist_ok=True)
-    coefficients = write_coefficients(model.fitted, out)
+    coefficients = []
+    for name, content in coefficient_files(model.fitted).items():
+        write_atomically(out / name, content)
+        coefficients.append(out / name)
     filled_by = model.table if model.has_prepared_rows else None
     write_graph(read_model(model.content), manifest, out / INFERENCE, _origin(model), filled_by)
     write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())

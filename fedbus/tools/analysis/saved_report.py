@@ -14,11 +14,11 @@ from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.fit_result import refuse_study
-from fedbus.tools.analysis.fit_tables import write_coefficients
+from fedbus.tools.analysis.fit_tables import coefficient_files
 from fedbus.tools.analysis.paper.document import paper_of
-from fedbus.tools.analysis.paper.files import remove_paper, write_paper
-from fedbus.tools.analysis.report import RunReport, build_report, read_details, recorded_to_view, write_report
-from fedbus.tools.analysis.report.write import write_json
+from fedbus.tools.analysis.paper.files import paper_files
+from fedbus.tools.analysis.report import RunReport, build_report, read_details, recorded_to_view
+from fedbus.tools.analysis.report.write import check_report_outputs, html_file, json_file, replace_report
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import table_of
 from fedbus.tools.run_control.photos import read_photos
@@ -101,7 +101,12 @@ async def save_report(
         users: the accuracy for each user, if the events do not suffice for it.
         photos: embed some of the users' photos in report.html, if the run has images.
         with_held_out: these may also be held-out photos.
+
+    Raises:
+        OutputTakenError: the report would replace a foreign or an edited file. Nothing has changed then.
     """
+    if out is not None:
+        check_report_outputs(out)
     events = await events_so_far(bus, run)
     view = RunView.of(events)
     if others and view.started:
@@ -121,8 +126,7 @@ async def save_report(
     paths = []
     shown_photos = None
     if out is not None and (paper := paper_of(view)):
-        paths = write_paper(paper, out)
-        paths.insert(0, write_json(result, out))
+        paths = replace_report(out, json_file(result) | paper_files(paper))
     elif out is not None:
         if photos and view.started is not None and view.has.images:
             shown_photos = await read_photos(bus, view.started, with_held_out=with_held_out)
@@ -132,10 +136,9 @@ async def save_report(
             runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
         # The page needs the users' accuracies only if the caller has measured them. It derives others from the events.
         measured = result.user_results if is_measured else None
-        paths = write_report(result, runs, out, measured, shown_photos, rounds_csv(view))
-        remove_paper(out)
-        if view.fit_result:
-            paths[:0] = write_coefficients(view.fit_result, out)
+        page = html_file(result.run, runs, measured, shown_photos, rounds_csv(view))
+        coefficients = coefficient_files(view.fit_result) if view.fit_result else {}
+        paths = replace_report(out, coefficients | json_file(result) | page)
     return SavedReport(result, view, paths, why_no_users, shown_photos)
 
 

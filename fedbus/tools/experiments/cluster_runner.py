@@ -20,13 +20,13 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.recording.lines import RECORDINGS
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.recordings import run_name
 from fedbus.tools.experiments.runner import STOP_CHECK_S, Ended, Step, problem_of, record
-from fedbus.tools.experiments.user_scores import users_file
+from fedbus.tools.experiments.user_scores import USER_SCORES, users_file
 from fedbus.tools.simulation.arrivals import InOrder
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.cluster.bundles import Bundles, ClusterError, pickled
@@ -132,8 +132,13 @@ def _write(ended: _Job, recording: Path) -> str:
         raise
     except FedbusError as error:
         return problem_of(error)
-    # The file with the users' accuracies comes first, so that a recording never exists without it.
-    for path in (users_file(recording), recording):
-        if path.name in files:
-            write_atomically(path, files[path.name])
+    # As in ``record``, an earlier recording of this run is of no use.
+    recording.unlink(missing_ok=True)
+    try:
+        # The file with the users' accuracies comes first, so that a recording never exists without it.
+        for output, path in ((USER_SCORES, users_file(recording)), (RECORDINGS, recording)):
+            if path.name in files:
+                output.write(path, files[path.name])
+    except FedbusError as error:
+        return problem_of(error)
     return ""

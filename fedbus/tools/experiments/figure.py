@@ -9,7 +9,7 @@ from pathlib import Path
 from matplotlib.figure import Figure
 
 from fedbus.agents.core.schemas.criterion import CRITERIA
-from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import Output
 from fedbus.data.wording import first_of
 from fedbus.tools.experiments.figure_bars import draw_fold_bars, draw_user_bars
 from fedbus.tools.experiments.figure_curves import draw_curves
@@ -17,6 +17,8 @@ from fedbus.tools.experiments.figure_layout import FORMAT_METADATA, as_bytes, pr
 from fedbus.tools.experiments.measures import COSTS, USERS, RunMeasure
 from fedbus.tools.experiments.plotted import Method, PlotError, Plotted
 from fedbus.tools.run_control.parsing import RunFileError
+
+FIGURES = Output("figure")
 
 
 def format_of(path: Path) -> str:
@@ -66,8 +68,7 @@ def draw(
             figure = draw_user_bars(panels)
     if path is not None:
         content = as_bytes(figure, format_of(Path(path)))
-        Path(path).parent.mkdir(parents=True, exist_ok=True)
-        write_atomically(Path(path), content)
+        FIGURES.write(Path(path), content)
     return figure
 
 

@@ -18,8 +18,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.bus.schemas.values import Frozen, optional
 from fedbus.tools.experiments.results_text import column_name
@@ -29,6 +28,7 @@ from fedbus.tools.experiments.sides import EXPERIMENTS
 from fedbus.tools.experiments.state_file import STATE, EntryState, read_state
 from fedbus.tools.experiments.sweep_grid import SweepEntry
 
+_LISTS = Output("list of methods", signature=r'\{"repeats":')
 METHODS = "methods.json"
 """File in which the last comparison or cross-validation of a folder lists its recordings."""
 _ENDING = re.compile(r"(-?seed-\d+)?(-[0-9a-f]{12})?\.jsonl(\.gz)?$")
@@ -117,8 +117,8 @@ def _baseline_names(entries: Sequence[SweepEntry | EntryState], names: Mapping[i
 
 
 def check_methods(folder: Path) -> None:
-    """Raise OutputTakenError if ``write_methods`` would replace a file that fedbus did not write."""
-    check_output(folder / METHODS, r'\{"repeats":')
+    """Raise OutputTakenError if ``write_methods`` would replace a file that is foreign or edited."""
+    _LISTS.check(folder / METHODS)
 
 
 def write_methods(folder: Path, methods: Sequence[Method], repeats: Repeats) -> None:
@@ -129,9 +129,8 @@ def write_methods(folder: Path, methods: Sequence[Method], repeats: Repeats) -> 
         files = tuple(os.path.relpath(run.recording, folder) for run in runs)
         listed.append((name, files))
         folds |= {run.recording.name: run.fold for run in runs if run.fold}
-    folder.mkdir(parents=True, exist_ok=True)
     content = _Methods(repeats=repeats, methods=tuple(listed), folds=folds)
-    write_atomically(folder / METHODS, content.model_dump_json().encode())
+    _LISTS.write(folder / METHODS, content.model_dump_json().encode())
 
 
 def read_plotted(paths: Sequence[Path], *, short: bool = False) -> Plotted:

@@ -84,6 +84,8 @@ def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: C
                 workers = 1
             # The users' accuracies are written first, so that no recording of such a run is ever without them.
             write_users(simulated.bus, list(events), path, workers)
+        # A file with this run's digest in its name is damaged or incomplete, or the run would not have been simulated.
+        path.unlink(missing_ok=True)
         run_to_end(record_run(simulated.bus, name, path, include="summary"))
     except FedbusError as error:
         return problem_of(error)

@@ -12,8 +12,7 @@ from typing import Any, Literal
 
 from pydantic import Field, ValidationError
 
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
 from fedbus.tools.experiments.experiment_run import ExperimentRun
@@ -26,6 +25,7 @@ from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.sweep_grid import SweepGrid
 from fedbus.tools.run_control.parsing import RunFileError
 
+_STATES = Output("state of a sweep", signature=r'\{"version":')
 STATE = "sweep.json"
 """Name of the file in the folder of a sweep."""
 WRITE_S = 1.0
@@ -108,7 +108,7 @@ class StateWriter:
         self._began = time.monotonic()
         self._written = -math.inf
         folder.mkdir(parents=True, exist_ok=True)
-        check_output(folder / STATE, r'\{"version":')
+        _STATES.check(folder / STATE)
 
     def write(self, progress: ExperimentProgress, *, is_over: bool = False) -> None:
         """Write the present state, unless the last one is recent. The end is always written."""
@@ -148,7 +148,7 @@ class StateWriter:
             # The prefix belongs to the line for the terminal, and must match the text of ``best_so_far``.
             best=results.best_so_far().removeprefix("best so far: "),
         )
-        write_atomically(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)
+        _STATES.write(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)
 
 
 def read_state(folder: Path) -> SweepState:

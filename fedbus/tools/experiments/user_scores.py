@@ -13,13 +13,15 @@ from pathlib import Path
 
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import results_table
 from fedbus.tools.analysis.users import measure_users
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.views.user_results import NoUserResultsError
+
+USER_SCORES = Output("scores of users")
 
 
 def users_file(recording: Path) -> Path:
@@ -33,8 +35,7 @@ def write_users(bus: EventBus, events: Sequence[Stored], recording: Path, worker
     with suppress(NoUserResultsError):
         results = run_to_end(measure_users(bus, events, alone=False, workers=workers))
         text = as_csv(results_table(results))
-    recording.parent.mkdir(parents=True, exist_ok=True)
-    write_atomically(users_file(recording), text.encode())
+    USER_SCORES.write(users_file(recording), text.encode())
 
 
 def read_users(recording: Path) -> list[float]:

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import csv
-from contextlib import suppress
-from pathlib import Path
-
 from fedbus.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.tools.exports.files import TableFiles
 
@@ -18,9 +14,3 @@ class Export(TableFiles):
     def encode(self, table: ResultTable) -> bytes:
         """Return the table as CSV."""
         return as_csv(table).encode()
-
-    def columns_of(self, path: Path) -> list[str]:
-        """Return the header of an existing file, or an empty list if it is no CSV."""
-        with suppress(csv.Error, ValueError), path.open(encoding="utf-8", newline="") as file:
-            return next(csv.reader(file), [])
-        return []

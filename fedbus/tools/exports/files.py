@@ -8,20 +8,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import ClassVar
 
-from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import Output
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.analysis.result_table import ResultTable
 from fedbus.tools.analysis.tables import TABLES, table_of
-from fedbus.tools.exports.trackers import ExportOccupiedError
 from fedbus.tools.views.run import RunView
 
-KEYS = {
-    "rounds": {"round", "model_sha256"},
-    "users": {"round", "user", "assigned_at"},
-    "clients": {"client", "last_at"},
-    "classes": {"round", "name", "examples", "recall"},
-}
-"""Columns that identify a file as an earlier export of a table. They are in the files of every version."""
+_TABLES = Output("tables of a run")
 
 
 class TableFiles(ABC):
@@ -40,28 +33,14 @@ class TableFiles(ABC):
     def encode(self, table: ResultTable) -> bytes:
         """Return the content of a file."""
 
-    @abstractmethod
-    def columns_of(self, path: Path) -> list[str]:
-        """Return the column names of an existing file, or an empty list if it has no table."""
-
     def begin(self, view: RunView) -> None:
-        """Create the folder.
-
-        Raises:
-            ExportOccupiedError: the folder has a file of the same name that is not an export.
-        """
-        self._folder.mkdir(parents=True, exist_ok=True)
-        for name, path in self._paths.items():
-            if path.exists() and not KEYS[name] <= set(self.columns_of(path)):
-                raise ExportOccupiedError(
-                    f"{path} exists and was not written by fedbus export",
-                    hint="move the file away, or choose another folder with --out",
-                )
+        """Raise OutputTakenError if the folder has a foreign or an edited file with the name of a table."""
+        _TABLES.check(*self._paths.values())
 
     def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Write all tables again, including the state of rounds that are not final."""
         for name, path in self._paths.items():
-            write_atomically(path, self.encode(table_of(view, name)), durable=False)
+            _TABLES.write(path, self.encode(table_of(view, name)), durable=False)
 
     def end(self, view: RunView) -> None:
         """Write all tables a last time, because events may have followed the last round."""

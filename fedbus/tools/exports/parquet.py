@@ -18,7 +18,7 @@ class Export(TableFiles):
     ENDING = ".parquet"
 
     def __init__(self, run: str, folder: Path) -> None:
-        self._polars = import_package("polars", EXTRA)
+        import_package("polars", EXTRA)
         super().__init__(run, folder)
 
     def encode(self, table: ResultTable) -> bytes:
@@ -26,10 +26,3 @@ class Export(TableFiles):
         file = io.BytesIO()
         as_polars(table).write_parquet(file)
         return file.getvalue()
-
-    def columns_of(self, path: Path) -> list[str]:
-        """Return the names of the file's columns, or an empty list if it is not valid Parquet."""
-        try:
-            return list(self._polars.read_parquet_schema(path))
-        except (self._polars.exceptions.PolarsError, ValueError):
-            return []

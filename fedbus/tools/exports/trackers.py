@@ -46,9 +46,9 @@ class TrackerUnavailableError(FedbusError):
 
 
 class ExportOccupiedError(FedbusError):
-    """The export would replace a file, or a run on Weights & Biases, that fedbus did not write.
+    """The export would continue a run on Weights & Biases that fedbus did not write.
 
-    Nothing was changed. Move it away, or choose another `--out`.
+    Nothing was changed. Delete or move that run, or set `WANDB_ENTITY` to another team.
     """
 
     code = "export_occupied"

@@ -35,7 +35,13 @@ from fedbus.data.splits import note_common_users
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, Progress, some_of
 from fedbus.tools.run_control.image_preparation import prepare_images
-from fedbus.tools.run_control.prepared_data import PreparedData, dataset_folders, dataset_name, remove_other_layout
+from fedbus.tools.run_control.prepared_data import (
+    PreparedData,
+    check_dataset_folders,
+    dataset_folders,
+    dataset_name,
+    remove_other_layout,
+)
 
 _LARGE_VALUE = 10
 """Values of this size slow training down. Standardised ones are rarely larger."""
@@ -55,6 +61,7 @@ def prepare_data(request: Preparation, *, progress: Progress = lambda label, don
     Raises PreparationError, TableError, TextError or another FedbusError if the source cannot be read or does not fit
     the options or the model. Raises QuestionError if the source can be read in several ways.
     """
+    check_dataset_folders(request.out)
     with ExitStack() as stack:
         source = request.source
         held_out = request.held_out
@@ -155,6 +162,7 @@ def write_datasets(
     parts: Sequence[Examples], out: Path, *, name: str, licence: str, notice: str = "", findings: Sequence[Finding] = ()
 ) -> PreparedData:
     """Write one dataset, or one for users and one for evaluation, and remove what an earlier call left in `out`."""
+    check_dataset_folders(out)
     folders = dataset_folders(out, both=len(parts) > 1)
     manifests = tuple(
         write_examples(folder, part, name=name, licence=licence, notice=notice, findings=findings)

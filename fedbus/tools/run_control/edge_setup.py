@@ -14,11 +14,13 @@ from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.runtime.bundled_files import is_sample
 from fedbus.agents.runtime.location import EDGE_FILE, TRUTH_FILE, edge_ref
 from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import UNLABELLED, Dataset
 from fedbus.data.user_dataset import encode_examples
 from fedbus.tools.run_control.run_data import user_name
+
+_EDGES = Output("edge site", signature=r'\{\s*"site":|\{"[^"]*": \[[-\d]')
 
 
 def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folder: Path) -> EdgeUsers:
@@ -32,11 +34,9 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
         owned: for each user, the indices of that user's examples in ``dataset``.
 
     Raises:
-        OutputTakenError: the folder has a ``site.json`` or ``truth.json`` that fedbus did not write.
+        OutputTakenError: the folder has a ``site.json`` or ``truth.json`` that is foreign or edited.
     """
-    # Each pattern matches the beginning of the JSON that is written below. Any other file must not be overwritten.
-    check_output(folder / EDGE_FILE, r'\{\s*"site":')
-    check_output(folder / TRUTH_FILE, r'\{"[^"]*": \[[-\d]')
+    _EDGES.check(folder / EDGE_FILE, folder / TRUTH_FILE)
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     users = []
     truth = {}
@@ -46,9 +46,9 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
         chosen = np.asarray(indices)
         users.append(UserShard(user=user, shard=_write(edge, encode_examples(dataset.examples[chosen]), folder)))
         truth[user] = labels[chosen].tolist()
-    (folder / TRUTH_FILE).unlink(missing_ok=True)
+    _EDGES.remove(folder / TRUTH_FILE)
     if not any(UNLABELLED in user_labels for user_labels in truth.values()):
-        write_atomically(folder / TRUTH_FILE, json.dumps(truth).encode())
+        _EDGES.write(folder / TRUTH_FILE, json.dumps(truth).encode())
     used = sum(map(len, owned))
     edge_users = EdgeUsers(
         site=edge,
@@ -61,7 +61,7 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
         # The hub warns of unused examples, which would be pointless for the sample that is bundled with fedbus.
         unused=0 if is_sample(dataset.directory) else len(dataset) - used,
     )
-    write_atomically(folder / EDGE_FILE, edge_users.model_dump_json(indent=1).encode())
+    _EDGES.write(folder / EDGE_FILE, edge_users.model_dump_json(indent=1).encode())
     return edge_users
 
 

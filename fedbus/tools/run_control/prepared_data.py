@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedbus.data.dataset import HELD_OUT, USERS, Dataset, DatasetManifest, remove_dataset
+from fedbus.data.dataset import HELD_OUT, USERS, Dataset, DatasetManifest, check_dataset_outputs, remove_dataset
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.table import Table
@@ -38,6 +38,12 @@ class PreparedData:
 def dataset_folders(out: Path, *, both: bool) -> tuple[Path, ...]:
     """Return the folder of a single dataset, or with `both` those for the users and for evaluation."""
     return (out / USERS, out / HELD_OUT) if both else (out,)
+
+
+def check_dataset_folders(out: Path) -> None:
+    """Raise OutputTakenError if a preparation into `out` would replace or remove an edited file, in either layout."""
+    for folder in (out, *dataset_folders(out, both=True)):
+        check_dataset_outputs(folder)
 
 
 def remove_other_layout(out: Path, *, both: bool) -> tuple[str, ...]:

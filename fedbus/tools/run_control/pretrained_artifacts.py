@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from pydantic import JsonValue
 
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.artifacts.building.folder import staging, write_manifest
+from fedbus.artifacts.building.folder import ARTIFACTS, staging, write_manifest
 from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import (
@@ -32,7 +32,7 @@ from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.model_input import RESIZING_KEY, classes_in, describe_resizing, input_of, pixels_warning
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
-from fedbus.bus.process.files import link_or_copy, write_atomically
+from fedbus.bus.process.files import link_or_copy
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.class_names import make_unique
 from fedbus.data.errors import ClassNamesError, PreparationError
@@ -222,7 +222,7 @@ def _record_descriptions(folder: Path, descriptions: Mapping[str, str]) -> None:
     manifest = load_manifest(folder, verify=False)
     if descriptions and DESCRIPTIONS_KEY not in manifest.base:
         described = _with_facts(manifest, {DESCRIPTIONS_KEY: dict(descriptions)})
-        write_atomically(folder / MANIFEST_NAME, described.model_dump_json(indent=1).encode())
+        ARTIFACTS.write(folder / MANIFEST_NAME, described.model_dump_json(indent=1).encode())
 
 
 def _is_built(folder: Path) -> bool:

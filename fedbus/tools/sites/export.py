@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import shutil
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -21,17 +20,18 @@ from fedbus.artifacts.weights import whole_model_roles
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.process.files import replacing
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.image_format import GreyRange
 from fedbus.data.tables.schema import SchemaFile
 from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.fit_result import result_in
-from fedbus.tools.analysis.model_export import check_folder, possible_formats, write_model
+from fedbus.tools.analysis.model_export import possible_formats, replacing_export, write_model_files
 from fedbus.tools.analysis.paper.document import Paper
-from fedbus.tools.analysis.paper.files import write_paper
+from fedbus.tools.analysis.paper.files import paper_files
 from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
-from fedbus.tools.analysis.report.write import write_site_report
+from fedbus.tools.analysis.report.write import html_file, replace_report
 from fedbus.tools.analysis.run_model import fetched_model
 from fedbus.tools.run_control.run_models import find_models
 from fedbus.tools.sites.learner import SiteRun
@@ -40,6 +40,7 @@ from fedbus.tools.sites.participant import Participant
 log = logging.getLogger(__name__)
 STATE_FILE = "state.bin"
 """The last state of a site's own code. It can reveal data, so it stays outside of the folders that people pass on."""
+_STATES = Output("state of own code")
 _STATE_WARNING = (
     "The code kept a state at this site, and the scores may depend on it. This folder does not contain the state. "
     f"The one after the last round is in {STATE_FILE}, beside this folder."
@@ -55,7 +56,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         participant: this site in the run, with its files and the learner that has trained for it.
 
     Raises:
-        ExportFolderError: a folder has other files than an earlier export.
+        OutputTakenError: the export would replace a foreign or an edited file.
     """
     run = participant.run
     started = run.started
@@ -85,7 +86,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     # state before ``run.folder`` is deleted.
     state = participant.state_after(last) if started.config.learning.has_own_training else None
     if state:
-        with replacing(folder / STATE_FILE, mode=0o600) as file:
+        with _STATES.writing(folder / STATE_FILE, mode=0o600) as file:
             file.write(state)
         log.info("%s: the state of round %d is in %s", started.run, last, folder / STATE_FILE)
         doubts.append(_STATE_WARNING)
@@ -101,24 +102,20 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
                 local = replace(local, manifest=as_trained(model.manifest, None, grey_range))
             # The second result would explain why a default format is missing.
             formats, _ = possible_formats(model)
-            write_model(local, out, formats)
+            write_model_files(local, out, formats)
 
-    for number, out in folders.items():
-        check_folder(out)
-        is_new = not out.exists()
-        try:
-            asyncio.run(write(number, out))
-            # The site's own code can add files in its own format.
-            participant.learner.save(participant.read(found.models[number]), out)
-        except Exception:
-            # The next attempt, as after a full disk, would take a part of an export for somebody's own files.
-            if is_new:
-                shutil.rmtree(out, ignore_errors=True)
-            raise
+    report = {}
     if fit_result:
         # A fit also gets report.html, which embeds the run's events.
         recording = asyncio.run(recorded_to_view(_bus_with(events, run, shared), list(events)))
-        write_site_report(started.run, run.site, recording, folders[last])
+        report = html_file(started.run, [recording], site=run.site)
+    for number, out in folders.items():
+        with replacing_export(out, found.models[number].sha256) as staged:
+            asyncio.run(write(number, staged))
+            # The site's own code can add files in its own format.
+            participant.learner.save(participant.read(found.models[number]), staged)
+            for name, content in report.items():
+                write_atomically(staged / name, content)
     return folders
 
 
@@ -127,7 +124,7 @@ def _export_paper(events: EventLog, run: SiteRun, folder: Path) -> dict[int, Pat
     if ref is None:
         return {}
     study = StudyResult.model_validate_json(run.file_of(ref).read_bytes())
-    write_paper(Paper(study, run.started.run), folder)
+    replace_report(folder, paper_files(Paper(study, run.started.run)))
     return {study.rounds: folder}
 
 

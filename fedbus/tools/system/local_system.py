@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.connection import GATEWAY_FILE, HELPERS, InstanceInfo
+from fedbus.agents.runtime.connection import FILE_NAME, GATEWAY_FILE, HELPERS, InstanceInfo
 from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.bus.broker.accounts import new_passwords
@@ -138,6 +138,12 @@ class System:
         )
         for command in commands:
             self.processes.start(command)
+
+
+def files_of_system(store: Path) -> list[Path]:
+    """Return the files and folders that a system with one broker has created in its store."""
+    names = ("nats", "spool", "data", "cache", "browsers", HELPERS, GATEWAY_FILE, FILE_NAME, f"{FILE_NAME}.*.new")
+    return [path for name in names for path in store.glob(name)]
 
 
 def gateway_environment(store: Path, host: str, port: int) -> dict[str, str]:

@@ -16,8 +16,7 @@ from fedbus.bus.broker.accounts import (
 )
 from fedbus.bus.broker.cluster import common_config
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import write_private
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.bus.schemas.tokens import own_helpers_token
 
@@ -31,6 +30,7 @@ HELPER_FILE = "helper.env"
 _CLUSTER_BLOCK = re.compile(r"^cluster: .*\n", re.MULTILINE)
 _BLOCK_NAME = re.compile(r'^"?([\w-]+)', re.MULTILINE)
 _USER_NAME = re.compile(r'\buser"?: *"?([^",\s]+)')
+_LOGINS = Output("logins", signature=r"(NATS_USER=\w+\nNATS_PASSWORD|FEDBUS_HELPER_TOKEN)=\S+\n\Z")
 
 
 class ConfigExistsError(FedbusError):
@@ -54,7 +54,7 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
 
     Raises:
         ConfigExistsError: the files exist and need no update, and ``force`` is false.
-        OutputTakenError: a file ROLE.env contains more than a login, and ``force`` is false.
+        OutputTakenError: a file is foreign or edited, and ``force`` is false.
     """
     config = folder / (ACCOUNT_CONFIG if account_name else CONFIG)
     earlier = config.read_text() if config.exists() else ""
@@ -65,9 +65,8 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
         other = folder / (CONFIG if account_name else ACCOUNT_CONFIG)
         if other.exists():
             raise _exists_error(other)
-        for role in ROLES:
-            check_output(folder / f"{role}.env", _login_pattern(role))
-        check_output(folder / HELPER_FILE, r"FEDBUS_HELPER_TOKEN=\S+\n\Z")
+        logins = [folder / f"{role}.env" for role in ROLES]
+        _LOGINS.check(*logins, folder / HELPER_FILE, *_LOGINS.written_in(folder))
     is_update = config.exists() and not force
     if is_update:
         kept = _passwords_in(folder)
@@ -90,11 +89,17 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
         raise ConfigExistsError(f"{config} exists, and is up to date", hint=hint)
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     for role, password in passwords.items():
-        write_private(folder / f"{role}.env", f"NATS_USER={role}\nNATS_PASSWORD={password}\n")
-    write_private(folder / HELPER_FILE, f"FEDBUS_HELPER_TOKEN={own_helpers_token(passwords[GATEWAY])}\n")
+        _write(folder / f"{role}.env", f"NATS_USER={role}\nNATS_PASSWORD={password}\n")
+    _write(folder / HELPER_FILE, f"FEDBUS_HELPER_TOKEN={own_helpers_token(passwords[GATEWAY])}\n")
     # The config comes last: once it exists, the other files do too.
     for path, text in texts.items():
-        write_private(path, text)
+        _write(path, text)
+
+
+def _write(path: Path, text: str) -> None:
+    """Replace a file that ``write_logins`` has checked, or has been told to replace."""
+    with _LOGINS.writing(path, durable=False, mode=0o600, force=True) as file:
+        file.write(text.encode())
 
 
 def _login_pattern(role: str) -> str:

@@ -18,8 +18,6 @@ from fedbus.data.wording import Note
 from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError
 from fedbus.tools.analysis.prediction.files import files_of
 
-HEADER_START = r"(file|row|line),(class,probability|estimate|log_hazard)\r?\n"
-"""Regular expression by which a file of predictions is recognised."""
 _ARCHIVES = (".zip", ".tar", ".tgz", ".gz", ".7z", ".rar")
 _NO_OUTPUT = "the model has no prediction, because a category is missing or unknown, or a number is extreme"
 

@@ -1,7 +1,7 @@
 """Report on a run: report.json, a report.html that works offline, and a short table for the terminal.
 
 Open ``content.py`` first, which defines the ``RunReport``. ``build_report`` computes it from the view of a run, and
-``write_report`` writes both files. The functions named ``…_in_words`` and ``…_table`` format parts of the report as
+``write.py`` writes both files. The functions named ``…_in_words`` and ``…_table`` format parts of the report as
 sentences and tables for the terminal, in ``text.py`` and the files named ``…_text.py``.
 
 A user's *own* examples are those that it trains on. The scores of sites are *pooled* into one for each round. With
@@ -24,7 +24,7 @@ from fedbus.tools.analysis.report.text import (
     results_in_words,
 )
 from fedbus.tools.analysis.report.user_text import lowest_users_table, users_caption, users_table
-from fedbus.tools.analysis.report.write import check_report_outputs, write_report
+from fedbus.tools.analysis.report.write import check_report_outputs
 
 __all__ = [
     "RunReport",
@@ -44,5 +44,4 @@ __all__ = [
     "summary_table",
     "users_caption",
     "users_table",
-    "write_report",
 ]

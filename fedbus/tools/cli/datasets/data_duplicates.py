@@ -8,10 +8,11 @@ from typing import Annotated
 
 import typer
 
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.tools.cli.shared.data_messages import SHOWN_NAMES, print_line
 from fedbus.tools.cli.shared.progress_bar import progress_bar
+
+_LISTS = Output("list of duplicates")
 
 
 def duplicates(
@@ -34,8 +35,7 @@ def duplicates(
     from fedbus.data.images.duplicates import find_duplicates, move_duplicates
 
     if out is not None:
-        # Overwrite an existing file only if it begins like an earlier output of this command.
-        check_output(out, r'\{\s*"distance": \d+,\s*"compared":')
+        _LISTS.check(out)
     with progress_bar("comparing") as advance:
         report = find_duplicates(folders, distance=distance, progress=advance)
     mixed_groups = 0
@@ -61,7 +61,7 @@ def duplicates(
         print_line(f"  {Path(file.folder) / file.path}: {file.reason}")
     if out is not None:
         # ASCII escapes preserve file names that are not valid UTF-8.
-        write_atomically(out, (json.dumps(report.model_dump(), indent=1) + "\n").encode())
+        _LISTS.write(out, (json.dumps(report.model_dump(), indent=1) + "\n").encode())
     if remove:
         moved = [new_path for _, new_path in move_duplicates(report)]
         where = f", the first to {moved[0]}" if moved else ""

@@ -9,13 +9,14 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import SCHEMES_HELP, class_counts, partition
 from fedbus.data.plots import counts_table, draw_counts
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.data_messages import print_line
+
+_PARTITIONS = Output("partition")
 
 
 def partition_command(
@@ -32,11 +33,7 @@ def partition_command(
     ] = None,
 ) -> None:
     """Show how a partition scheme distributes classes across users."""
-    # An existing file is replaced only if it begins like one that this command writes.
-    if out is not None:
-        check_output(out, r'\{\s*"scheme": "[^"]*",\s*"seed":')
-    if picture is not None:
-        check_output(picture, r"\x89PNG.*Matplotlib")
+    _PARTITIONS.check(*filter(None, (out, picture)))
     loaded = load_dataset(dataset)
     owned = partition(loaded, users, examples, scheme, seed=seed)
     width = max(3, len(str(users - 1)))
@@ -52,6 +49,7 @@ def partition_command(
         ids = [entry.id for entry in loaded.manifest.entries]
         owned_ids = {name: [ids[index] for index in indices] for name, indices in zip(names, owned, strict=True)}
         content = {"scheme": scheme, "seed": seed, "users": owned_ids}
-        write_atomically(out, (json.dumps(content, ensure_ascii=False, indent=1) + "\n").encode())
+        _PARTITIONS.write(out, (json.dumps(content, ensure_ascii=False, indent=1) + "\n").encode())
     if picture is not None:
-        draw_counts(counts, names, loaded.classes, picture, title=f"{loaded.manifest.name}, {scheme}")
+        with _PARTITIONS.writing(picture) as file:
+            draw_counts(counts, names, loaded.classes, file, title=f"{loaded.manifest.name}, {scheme}")

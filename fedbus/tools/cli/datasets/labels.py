@@ -29,15 +29,16 @@ from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec
 from fedbus.agents.labeller.costs import Estimate, read_models, shutdown_notice, written
 from fedbus.agents.labeller.label_file import (
-    check_label_output,
-    kept_aside,
+    LABEL_FILES,
     read_earlier,
     read_label_file,
     read_raw_labels,
+    update_label_file,
     write_label_file,
 )
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.bus.process.files import kept_aside
 from fedbus.bus.process.logs import escaped
 from fedbus.data.class_descriptions import DescribedClasses, read_classes
 from fedbus.data.dataset import Dataset, load_dataset, write_labels
@@ -84,7 +85,7 @@ def match(
     threshold: Threshold = DEFAULT_THRESHOLD,
 ) -> None:
     """Match answers to classes. Ambiguous and unknown answers are kept for review, with candidates."""
-    check_label_output(out)
+    LABEL_FILES.check(out)
     given_labels = read_raw_labels(answers)
     # The reviewed labels of an earlier file at ``out`` must survive. Without a dataset, the ids are the keys of the raw
     # labels, and no digests are known.
@@ -134,7 +135,7 @@ def review(
             if not equals:
                 raise typer.BadParameter(f"--set takes ID=CLASS, not {setting!r}")
             labels.settle(id_, class_name)
-        write_label_file(labels, file)
+        update_label_file(labels, file)
     elif sys.stdin.isatty() and sys.stdout.isatty():
         for id_ in labels.set_aside:
             _settle(labels, id_, file)
@@ -187,7 +188,7 @@ def _settle(labels: LabelFile, id_: str, path: Path) -> None:
         except LabelsFileError as error:
             console.print(error.message, soft_wrap=True)
             continue
-        write_label_file(labels, path)
+        update_label_file(labels, path)
         return
 
 
@@ -226,7 +227,7 @@ def run(
     """Label all images with a model. Cached answers are not paid for or computed again."""
     if detail not in ("low", "high"):
         raise typer.BadParameter(f"--detail is low or high, not {detail!r}")
-    check_label_output(out)
+    LABEL_FILES.check(out)
     opened = load_dataset(dataset)
     described = _classes(classes, opened)
     images = _digests(opened)

@@ -29,12 +29,9 @@ from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
-from fedbus.bus.recording.files import check_recording_output
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import PreparationError
-from fedbus.tools.analysis.model_export import check_model_outputs
-from fedbus.tools.analysis.report import check_report_outputs
 from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
 from fedbus.tools.cli.demo.demo_outputs import export_round, keep_for_export, record_demo, written_models
@@ -133,9 +130,6 @@ def demo(
     keep_freed_memory()
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
     with demo_folder(out, request.draft.as_tables()) as (run, out, continues), ExitStack() as until_start:
-        check_report_outputs(out)
-        check_recording_output(out / RECORDING)
-        check_model_outputs(out)
         if continues:
             console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
         # A labeller must also label the held-out examples of data that are not prepared yet, which adds to the expected

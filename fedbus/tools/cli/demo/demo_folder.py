@@ -18,12 +18,15 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.setting_tables import Settings, flat
-from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.files import is_temporary, remove_half_written, write_atomically
+from fedbus.bus.process.outputs import Output, OutputTakenError
+from fedbus.tools.cli.demo.demo_outputs import check_demo_outputs
 from fedbus.tools.cli.shared.console import print_notice
 from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_lookup import DATA_FOLDER, RECORDING
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.system import AGENTS
+from fedbus.tools.system.local_system import files_of_system
 
 STATE_FOLDER = "state"
 """Folder below that of a demo, with the broker's data. It exists until the demo has ended."""
@@ -32,6 +35,7 @@ LOG_FOLDER = "logs"
 _PROCESSES = "|".join([*AGENTS, "traces", r"browser-\d+", r"native-\d+", r"helper-\w+"])
 _OWN_LOG = re.compile(rf"({_PROCESSES})\.log(\.1)?")
 """Names of the logs that a demo writes. With ``--out .``, their folder may also have the logs of other programs."""
+_LOGS = Output("logs of a demo")
 _COMMAND = "command.json"
 """File in ``STATE_FOLDER`` that describes the command."""
 
@@ -67,18 +71,26 @@ class _Demo(BaseModel):
 def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     """Yield the folder of a demo. Afterwards, delete what is only needed to continue it, unless it was interrupted.
 
-    ``typer.Exit`` and ``KeyboardInterrupt`` from the block count as an interruption. After any other error, the data
-    that it has prepared are deleted too, unless their folder existed before.
+    ``typer.Exit`` and ``KeyboardInterrupt`` from the block count as an interruption. So does OutputTakenError, after
+    which the same command writes the results. After any other error, the data that it has prepared are deleted too,
+    unless their folder existed before.
 
     Args:
         out: the folder that the operator has chosen.
         settings: the options that determine the run. A demo continues only with the same ones.
+
+    Raises:
+        OutputTakenError: a foreign or an edited file is in the way. Nothing has changed then.
     """
     options = {name: str(value) for name, value in flat(settings)}
     if entries := Draft(settings).get(fields.CLASSES):
         # The file of the classes may have been edited, so its content counts instead of its name.
         options[fields.CLASSES.path] = json.dumps(asdict(given_classes(entries, Path())))
     demo = _new_or_interrupted(out, options)
+    check_demo_outputs(demo.out)
+    _check_working_files(demo.out)
+    if not demo.continues:
+        _start_afresh(demo.out)
     state = demo.out / STATE_FOLDER
     state.mkdir(parents=True, exist_ok=True)
     record = _Demo(run=demo.run, options=options, process=os.getpid())
@@ -87,7 +99,7 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     had_data = (demo.out / DATA_FOLDER).exists()
     try:
         yield demo
-    except (typer.Exit, KeyboardInterrupt):
+    except (typer.Exit, KeyboardInterrupt, OutputTakenError):
         raise
     except BaseException:
         if not had_data:
@@ -99,33 +111,72 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
 
 def remove_earlier_logs(out: Path) -> None:
     """Delete an earlier demo's logs, so that a new demo does not report the errors in them."""
-    for path in (out / LOG_FOLDER).glob("*.log*"):
-        if _OWN_LOG.fullmatch(path.name):
-            path.unlink()
+    _LOGS.remove(*_logs_in(out))
+
+
+def _logs_in(out: Path) -> list[Path]:
+    return [path for path in (out / LOG_FOLDER).glob("*.log*") if _OWN_LOG.fullmatch(path.name)]
+
+
+def _unfinished_demo(out: Path) -> _Demo | None:
+    """Return the demo whose state is in a folder, if it has one."""
+    try:
+        return _Demo.model_validate_json((out / STATE_FOLDER / _COMMAND).read_bytes())
+    except (OSError, ValidationError):
+        return None
+
+
+def _check_working_files(out: Path) -> None:
+    """Raise OutputTakenError if the state or the logs, which a demo deletes, would include a foreign file."""
+    state = out / STATE_FOLDER
+    own = []
+    if _unfinished_demo(out):
+        # Its logs are not in the receipt yet.
+        own = [state / _COMMAND, *files_of_system(state)]
+    else:
+        # Any name in the folder of the logs shows whether a file is in its place.
+        _LOGS.check(out / LOG_FOLDER / "gateway.log", *_logs_in(out))
+    if state.is_file() or state.is_symlink():
+        raise OutputTakenError(f"{state} exists, and a demo needs that name for a folder of its own")
+    foreign = [path for path in sorted(state.glob("*")) if path not in own and not is_temporary(path)]
+    if foreign:
+        raise OutputTakenError(f"{foreign[0]} exists, and a demo needs {state} for its own files")
 
 
 def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder:
     """Return the newest interrupted demo with these options, or else a new one."""
     candidates = [out] if out else sorted(Path("runs").glob("demo-*"), reverse=True)
     for folder in candidates:
-        with contextlib.suppress(OSError, ValidationError):
-            demo = _Demo.model_validate_json((folder / STATE_FOLDER / _COMMAND).read_bytes())
-            if demo.options == options and not demo.is_running():
-                return DemoFolder(demo.run, folder, continues=True)
+        demo = _unfinished_demo(folder)
+        if demo and demo.options == options and not demo.is_running():
+            return DemoFolder(demo.run, folder, continues=True)
     run = new_run_name("demo")
-    folder = out or Path("runs") / run
+    return DemoFolder(run, out or Path("runs") / run, continues=False)
+
+
+def _start_afresh(folder: Path) -> None:
     if (folder / RECORDING).exists():
         print_notice(
             f"{folder} has the results of an earlier run, which this one replaces when it ends. "
             "To keep them, press Ctrl-C, and choose another --out."
         )
-    _remove_state(folder)
-    return DemoFolder(run, folder, continues=False)
+    if _unfinished_demo(folder):
+        _remove_state(folder)
 
 
 def _remove_state(folder: Path) -> None:
     """Delete a demo's state, and also its folder if nothing else is in it."""
-    shutil.rmtree(folder / STATE_FOLDER, ignore_errors=True)
+    for log in _logs_in(folder):
+        _LOGS.adopt(log)
+    state = folder / STATE_FOLDER
+    # The command goes last, because it shows whose files these are.
+    for path in (*files_of_system(state), state / _COMMAND):
+        if path.is_dir():
+            shutil.rmtree(path, ignore_errors=True)
+        else:
+            path.unlink(missing_ok=True)
+    remove_half_written(state)
     # A demo that failed at once leaves nothing.
     with contextlib.suppress(OSError):
+        state.rmdir()
         folder.rmdir()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
+from contextlib import suppress
 from pathlib import Path
 
 from fedbus.agents.core.learning.encodings import encoded_size
@@ -11,14 +11,17 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.process.files import link_or_copy
+from fedbus.bus.process.outputs import RECEIPT, Output
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import size_text
-from fedbus.tools.analysis.model_export import INFERENCE, write_model
+from fedbus.tools.analysis.model_export import INFERENCE, check_model_outputs, write_model
 from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
+from fedbus.tools.analysis.run_outputs import check_run_outputs
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.progress_bar import busy_with
 from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
+from fedbus.tools.run_control.run_lookup import DATA_FOLDER
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.views.run import RunView
 
@@ -26,6 +29,21 @@ MOST_RECORDED_BYTES = 256 << 20
 """Largest size of all updates that a demo records."""
 NEWEST_FOLDER = "newest"
 """Folder of the newest model, if another one is the run's result."""
+_LINKS = Output("inputs of a demo")
+_GIVEN = ("given-model", "given-held-out")
+"""Folders below ``DATA_FOLDER`` with links to the artifacts and to the held-out examples."""
+
+
+def check_demo_outputs(out: Path) -> None:
+    """Raise OutputTakenError if a demo's results might replace a foreign or an edited file."""
+    check_run_outputs(out)
+    check_model_outputs(out / NEWEST_FOLDER)
+    for name in _GIVEN:
+        _LINKS.check(*_linked_files(out / DATA_FOLDER / name))
+
+
+def _linked_files(folder: Path) -> list[Path]:
+    return [path for path in sorted(folder.glob("*")) if path.is_file() and path.name != RECEIPT]
 
 
 def written_models(view: RunView, *, with_newest: bool = True) -> dict[Path, int]:
@@ -57,15 +75,19 @@ def keep_for_export(sources: RunSources, data_folder: Path) -> None:
     Its recording lacks them. Those that fedbus bundles, caches or has prepared there need no link.
     """
     known = {folder.resolve() for folder in (DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, *all_pretrained())}
-    for name, source in (("given-model", sources.artifacts), ("given-held-out", sources.evaluated_on)):
+    for name, source in zip(_GIVEN, (sources.artifacts, sources.evaluated_on), strict=True):
         target = data_folder / name
         if source.resolve().is_relative_to(data_folder.resolve()):
             continue
-        shutil.rmtree(target, ignore_errors=True)
-        if source.resolve() not in known and (source / MANIFEST_NAME).is_file():
-            target.mkdir(parents=True)
-            for file in filter(Path.is_file, source.iterdir()):
-                link_or_copy(file, target / file.name)
+        needs_links = source.resolve() not in known and (source / MANIFEST_NAME).is_file()
+        if needs_links:
+            with _LINKS.staging(target, outdated=_LINKS.written_in(target)) as staged:
+                for file in _linked_files(source):
+                    link_or_copy(file, staged / file.name)
+        else:
+            _LINKS.remove(*_LINKS.written_in(target))
+            with suppress(OSError):
+                target.rmdir()
 
 
 async def record_demo(bus: Bus, view: RunView, path: Path) -> None:

@@ -24,14 +24,15 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.process.temporary_folders import temporary_folder
-from fedbus.bus.recording.files import check_recording_name, check_recording_output
+from fedbus.bus.recording.files import check_recording_name
+from fedbus.bus.recording.lines import RECORDINGS
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.tools.analysis.fit_tables import COEFFICIENTS
 from fedbus.tools.analysis.model_description import describe_result
-from fedbus.tools.analysis.model_export import check_model_outputs, write_model
-from fedbus.tools.analysis.report import check_report_outputs
+from fedbus.tools.analysis.model_export import write_model
 from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.analysis.run_outputs import check_run_outputs
 from fedbus.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.tools.analysis.users import measure_users
 from fedbus.tools.cli.results.report import make_report
@@ -153,7 +154,7 @@ class Outputs:
 
         Raises:
             typer.BadParameter: ``include`` has another value, or nothing is recorded.
-            FedbusError: a file exists, and fedbus did not write it.
+            FedbusError: a foreign or an edited file is in the way.
         """
         if include not in get_args(RecordedObjects):
             raise typer.BadParameter(f"--include is {', '.join(get_args(RecordedObjects))}")
@@ -161,11 +162,9 @@ class Outputs:
             raise typer.BadParameter("--include needs --record or --out, where the recording is written")
         if recording is not None:
             check_recording_name(recording)
-            check_recording_output(recording)
+            RECORDINGS.check(recording)
         if out is not None:
-            check_report_outputs(out)
-            check_recording_output(out / RECORDING)
-            check_model_outputs(out)
+            check_run_outputs(out)
         return cls(out, recording, cast(RecordedObjects, include))
 
 

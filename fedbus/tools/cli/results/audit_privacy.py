@@ -14,13 +14,13 @@ from rich.table import Table
 
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.schemas.protection import DEFAULT_NOISE
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.tools.analysis.fit_result import refuse_study
 from fedbus.tools.analysis.privacy_audit import audit_user
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 
+_PICTURES = Output("picture of an audit")
 MAX_NOISE = 100.0
 """Largest value of ``--noise``. With the largest clipping norm, the sampler could not draw much more."""
 _PIXELS = {"__all__": {"pixels"}}
@@ -50,6 +50,8 @@ def audit_privacy(
         raise typer.BadParameter(f"it must be 0 to {MAX_NOISE:g}", param_hint="'--noise'")
     if out is not None and out.suffix.lower() != ".png":
         raise typer.BadParameter("the name must end in .png", param_hint="'--out'")
+    if out is not None:
+        _PICTURES.check(out)
     audit = asyncio.run(_audit(run, user, number, noise))
     if out is None and not as_json:
         stem = Path(run).name.partition(".")[0] or audit.run
@@ -71,12 +73,9 @@ async def _audit(run: str, user: str | None, number: int | None, noise: float | 
 
 def _write(audit: Audit, out: Path) -> None:
     # Imported here, because matplotlib loads slowly, and fedbus --help imports this module.
-    from fedbus.tools.analysis.audit_picture import SOFTWARE, audit_picture
+    from fedbus.tools.analysis.audit_picture import audit_picture
 
-    # Overwrite an existing file only if it is a PNG whose metadata name this program.
-    check_output(out, f".PNG.*{SOFTWARE}")
-    out.parent.mkdir(parents=True, exist_ok=True)
-    write_atomically(out, audit_picture(audit), durable=False)
+    _PICTURES.write(out, audit_picture(audit), durable=False)
 
 
 def _print(audit: Audit) -> None:

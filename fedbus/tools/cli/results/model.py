@@ -12,10 +12,16 @@ from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import markdown_text
-from fedbus.tools.analysis.earlier_export import without_other_model
 from fedbus.tools.analysis.file_score import find_held_out, score_file
 from fedbus.tools.analysis.model_description import describe_best, describe_eight_bits
-from fedbus.tools.analysis.model_export import INFERENCE, check_folder, possible_formats, write_model
+from fedbus.tools.analysis.model_export import (
+    DEFAULT_FORMS,
+    INFERENCE,
+    check_model_outputs,
+    exported_files,
+    possible_formats,
+    write_model,
+)
 from fedbus.tools.analysis.run_model import ExportFormat, RunModel, fetched_model
 from fedbus.tools.cli.results.predict import predict
 from fedbus.tools.cli.shared.async_commands import asynchronous
@@ -57,8 +63,8 @@ async def export(
 ) -> None:
     """Export a trained model as ONNX, in Hugging Face format and as raw parameters.
 
-    In Hugging Face format, LoRA weights are merged (safetensors) or written separately (adapter). The folder must be
-    empty or contain an earlier export, which is replaced.
+    In Hugging Face format, LoRA weights are merged (safetensors) or written separately (adapter). An earlier export
+    in the folder is replaced, unless it has been edited.
     """
     if {ExportFormat.SAFETENSORS, ExportFormat.ADAPTER} <= set(forms or ()):
         raise typer.BadParameter(
@@ -69,8 +75,8 @@ async def export(
     if (Path(run) / INFERENCE).is_file() and not any(map(is_recording_name, Path(run).iterdir())):
         raise typer.BadParameter(f"{run} is an export already; name its run, or the run's folder", param_hint="RUN")
     choice = round_choice(number)
-    check_folder(out)
-    existing_files = set(out.rglob("*"))
+    check_model_outputs(out, forms or DEFAULT_FORMS)
+    existing_files = set(exported_files(out))
     # These folders can supply files of the base model that the run or its recording lacks.
     bases = (base or DEFAULT_ARTIFACTS,)
     prepared = prepared_beside(run)
@@ -89,19 +95,19 @@ async def export(
             if note_on_omitted:
                 errors.print(note_on_omitted, soft_wrap=True)
         held_out = await find_held_out(source.bus, source.started, datasets) if eight_bits else None
-        measured: dict[Path, str] = {}
+        measured: dict[str, str] = {}
         step = "scoring the 8-bit file" if held_out else "exporting"
-        with without_other_model(out, model.sha256), progress_bar(step) as progress:
+        with progress_bar(step) as progress:
 
             def measure(file: Path) -> str:
                 score = score_file(file, held_out, model.scaling, progress) if held_out else None
-                measured[file] = describe_eight_bits(model, file.stat().st_size, score)
-                return f"`{file.name}` has {markdown_text(measured[file])}."
+                measured[file.name] = describe_eight_bits(model, file.stat().st_size, score)
+                return f"`{file.name}` has {markdown_text(measured[file.name])}."
 
             paths = await asyncio.to_thread(write_model, model, out, chosen, bases=bases, measure=measure)
     for path in paths:
         line = f"{path}{' (replaced)' if path in existing_files else ''}"
-        console.print(f"{line}: {measured[path]}" if path in measured else line, soft_wrap=True)
+        console.print(f"{line}: {measured[path.name]}" if path.name in measured else line, soft_wrap=True)
     for path in sorted(path for path in existing_files if not path.exists()):
         console.print(f"{path} (removed, because it does not fit the new files)", soft_wrap=True)
     if measured and held_out is None:

@@ -37,9 +37,10 @@ def plot(
 ) -> None:
     """Draw curves with bands over the seeds, or bars for the users, as a figure for print. Simulate nothing."""
     # Imported here, because matplotlib loads slowly.
-    from fedbus.tools.experiments.figure import draw, format_of
+    from fedbus.tools.experiments.figure import FIGURES, draw, format_of
 
     # This rejects an unknown file ending before the recordings are read.
     format_of(out)
+    FIGURES.check(out)
     draw(read_plotted(experiment, short=short), out, metric=metric, x=x, only=only or ())
     console.print(str(out), soft_wrap=True)

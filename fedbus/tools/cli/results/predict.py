@@ -17,8 +17,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.exported.session import ExportedSession
 from fedbus.bus.errors import BrokerUnavailableError
-from fedbus.bus.process.files import replacing
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.csv_text import csv_text
@@ -39,6 +38,7 @@ from fedbus.tools.run_control.run_models import find_models
 MOST_NAMED_ROWS = 20
 """Most rows without a prediction that are named. The CSV file shows all of them, by their empty cells."""
 _SHOWN_CLASSES = 8
+_PREDICTIONS = Output("predictions")
 _MODEL_HINT = "first name the model: the folder of a demo or an export, a recording, or a run on a running broker"
 
 
@@ -88,7 +88,7 @@ def _checked(out: Path | None) -> Path | None:
         raise typer.BadParameter(f"{out} is a folder; name a file, such as {out / 'predictions.csv'}")
     if out.suffix.lower() in set(TABLE_ENDINGS) - {".csv"}:
         raise typer.BadParameter(f"the predictions are written as CSV; name a file such as {out.with_suffix('.csv')}")
-    check_output(out, predictions.HEADER_START)
+    _PREDICTIONS.check(out)
     return out
 
 
@@ -132,10 +132,7 @@ def _output(out: Path | None) -> Iterator[IO[bytes]]:
         yield sys.stdout.buffer
         sys.stdout.buffer.flush()
         return
-    out.parent.mkdir(parents=True, exist_ok=True)
-    # A device or a pipe, such as /dev/stdout, cannot be replaced.
-    is_special = out.exists() and not out.is_file()
-    with out.open("wb") if is_special else replacing(out) as file:
+    with _PREDICTIONS.writing(out) as file:
         yield file
 
 

@@ -9,6 +9,7 @@ import typer
 
 from fedbus.agents.core.schemas.events import SiteWithdrawn
 from fedbus.bus.recording.files import check_recording_name
+from fedbus.bus.recording.lines import RECORDINGS
 from fedbus.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import connected
@@ -41,6 +42,7 @@ async def record(
     if chosen is None:
         raise typer.BadParameter(f"--include is {', '.join(CHOICES[:-1])} or {CHOICES[-1]}")
     check_recording_name(out)
+    RECORDINGS.check(out)
     async with connected("record") as bus:
         # This only raises an error for an unknown run.
         await find_run(bus, run)

@@ -11,8 +11,7 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.views.metric import metric_of
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.result_table import as_csv
@@ -21,6 +20,7 @@ from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.cli.shared.run_source import KEPT_FROM
 
+_TABLES = Output("table of a replay")
 SHOWN_USERS = 10
 """How many of the most helpful and of the most harmful users are printed. The CSV file has all."""
 EACH = "each"
@@ -43,8 +43,7 @@ def print_what_if(
         out: the CSV file. Default: none.
     """
     if out is not None:
-        # Replace an existing file only if it begins like one of these tables.
-        check_output(out, "round,")
+        _TABLES.check(out)
     what_if = WhatIf(recording)
     metric = metric_of(what_if.started.config.kind)
     left_out = sorted(set(other.without) - {EACH})
@@ -65,8 +64,7 @@ def print_what_if(
         console.print(KEPT_FROM.format(what_if.first_round), soft_wrap=True)
     console.print(NOTE, soft_wrap=True)
     if out is not None:
-        out.parent.mkdir(parents=True, exist_ok=True)
-        write_atomically(out, as_csv(content).encode())
+        _TABLES.write(out, as_csv(content).encode())
         console.print(str(out), soft_wrap=True)
 
 

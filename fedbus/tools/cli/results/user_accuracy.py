@@ -15,8 +15,7 @@ import typer
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.contents import RunContents, contents_of
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.tools.analysis.fit_result import refuse_study
 from fedbus.tools.analysis.report import build_report, lowest_users_table, users_caption, users_table
 from fedbus.tools.analysis.result_table import as_csv
@@ -30,6 +29,8 @@ from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.views.run import RunView
 from fedbus.tools.views.user_statistics import UserResults, summary_of
+
+_TABLES = Output("table of users")
 
 
 @for_researchers
@@ -50,9 +51,7 @@ def users(
 ) -> None:
     """Show the accuracy for each user before and after a run: means, spread, and the worst tenth of the users."""
     if out is not None:
-        # Refuse to overwrite a file that does not begin with this command's header.
-        check_output(out, "user,examples,before,after")
-        out.parent.mkdir(parents=True, exist_ok=True)
+        _TABLES.check(out)
     results, has = asyncio.run(_measure(run, alone, workers))
     if isinstance(results, RunView):
         print_sites(build_report(results, None), results)
@@ -67,7 +66,7 @@ def users(
         console.print(users_caption(summary, with_base=with_base), soft_wrap=True)
         console.print(lowest_users_table(summary, measure, with_base=with_base))
     if out is not None:
-        write_atomically(out, as_csv(table).encode(), durable=False)
+        _TABLES.write(out, as_csv(table).encode(), durable=False)
         console.print(str(out), soft_wrap=True)
 
 

@@ -9,8 +9,10 @@ import typer
 
 from fedbus.agents.gateway.routes.client_package import NAME, ClientPackage
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import Output
 from fedbus.tools.cli.shared.console import console
+
+_PACKAGES = Output("client package")
 
 
 def client_package(
@@ -24,11 +26,8 @@ def client_package(
     package = ClientPackage(GatewaySettings().static_dir)
     if unpacked:
         written = out / NAME
-        files = {written / name: data for name, data in package.contents().items()}
+        _PACKAGES.write_all(written, package.contents())
     else:
         written = out / package.tarball_name
-        files = {written: package.tarball()}
-    for path, data in files.items():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        write_atomically(path, data, durable=False)
+        _PACKAGES.write(written, package.tarball(), durable=False)
     console.print(str(written), soft_wrap=True, markup=False)

@@ -17,8 +17,7 @@ from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.real_users import WITHHELD, SiteState
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import check_output
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.wording import listed, number_of, one_line, quoted, some_of
 from fedbus.tools.cli.shared.async_commands import asynchronous
@@ -26,6 +25,7 @@ from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.site_lookup import invited_names, site_states
 
+_SCHEMAS = Output("schema")
 if TYPE_CHECKING:
     from fedbus.data.dataset import DatasetManifest
     from fedbus.tools.run_control.site_budgets import SiteBudgets
@@ -98,8 +98,7 @@ async def schema(
         raise typer.BadParameter("with --predict quantity, the label has no --classes")
     if files and sites:
         raise typer.BadParameter("name either files or --sites")
-    # Refuse to overwrite a file that does not look like a schema.
-    check_output(out, r'\{.*"(columns|classes)":')
+    _SCHEMAS.check(out)
     offers = _offers_in(files) if files else await _offers_of_sites(sites)
     class_names = [name.strip() for name in classes.split(",")] if classes else []
     checks: list[str] = []
@@ -107,8 +106,7 @@ async def schema(
     if offers.silent:
         silent = listed(offers.silent, _SHOWN_NAMES)
         conflicts.insert(0, f"no summary has come from {silent}, so the schema may not fit there")
-    out.parent.mkdir(parents=True, exist_ok=True)
-    write_atomically(out, content)
+    _SCHEMAS.write(out, content)
 
     written = json.loads(content)
     remarks = [*_left_out_lines(written), *_remark_lines("conflict", conflicts), *_remark_lines("check", checks)]

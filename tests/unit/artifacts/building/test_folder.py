@@ -11,10 +11,12 @@ from threading import Barrier
 
 import pytest
 
-from fedbus.artifacts.building.folder import staging
+from fedbus.artifacts.building.folder import ARTIFACTS, staging
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
+from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.outputs import OutputTakenError
+from tests.support.folders import content_of, files_in, names_in
 
 USER_CONTENT = "a user's file without a copy"
 SHIPPED = {file.path for file in load_manifest(DEFAULT_DIRECTORY, verify=False).files.values()}
@@ -40,7 +42,18 @@ def test_a_new_build_replaces_the_earlier_one_and_keeps_other_files(tmp_path: Pa
     (tmp_path / "notes.txt").write_text(USER_CONTENT)
     build(tmp_path)
     assert load_manifest(tmp_path)
-    assert {path.name for path in tmp_path.iterdir()} == {*SHIPPED, MANIFEST_NAME, "notes.txt"}
+    assert set(names_in(tmp_path)) == {*SHIPPED, MANIFEST_NAME, "notes.txt"}
+
+
+@pytest.mark.parametrize("name", ["step.onnx", MANIFEST_NAME])
+def test_an_edited_file_stops_a_build(tmp_path: Path, name: str) -> None:
+    build(tmp_path)
+    with (tmp_path / name).open("ab") as file:
+        file.write(b" ")
+    before = content_of(tmp_path)
+    with pytest.raises(OutputTakenError, match=name):
+        build(tmp_path)
+    assert content_of(tmp_path) == before
 
 
 def failing_build(directory: Path, *names: str) -> None:
@@ -64,7 +77,7 @@ def test_a_failed_build_keeps_files_that_the_user_added_to_the_new_folder(tmp_pa
 def test_a_build_after_an_interrupted_one_replaces_its_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     build(tmp_path)
     # The earlier build differs from the next one.
-    (tmp_path / MANIFEST_NAME).write_text((tmp_path / MANIFEST_NAME).read_text() + "\n")
+    ARTIFACTS.write(tmp_path / MANIFEST_NAME, (tmp_path / MANIFEST_NAME).read_bytes() + b"\n")
     moved = list[str]()
 
     def interrupted(source: str | Path, target: Path) -> None:
@@ -82,7 +95,7 @@ def test_a_build_after_an_interrupted_one_replaces_its_files(tmp_path: Path, mon
     assert not (tmp_path / MANIFEST_NAME).exists()
     build(tmp_path)
     assert load_manifest(tmp_path)
-    assert {path.name for path in tmp_path.iterdir()} == {*SHIPPED, MANIFEST_NAME}
+    assert set(names_in(tmp_path)) == {*SHIPPED, MANIFEST_NAME}
 
 
 def test_builds_that_end_at_the_same_moment_leave_one_whole_build(tmp_path: Path) -> None:
@@ -94,7 +107,7 @@ def test_builds_that_end_at_the_same_moment_leave_one_whole_build(tmp_path: Path
             # Only some builds have this file.
             names = ["step.onnx", *(["prefix.onnx"] if number % 2 else [])]
             (folder / names[-1]).write_text(str(number))
-            files = {name: {"path": name} for name in names}
+            files = {name: {"path": name, "sha256": sha256_of(folder / name)} for name in names}
             (folder / MANIFEST_NAME).write_text(
                 json.dumps({"version": 1, "name": str(number), "kind": "", "files": files})
             )
@@ -103,5 +116,5 @@ def test_builds_that_end_at_the_same_moment_leave_one_whole_build(tmp_path: Path
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(build_with_others, range(4)))
     manifest = json.loads((tmp_path / MANIFEST_NAME).read_text())
-    left = {path.name: path.read_text() for path in tmp_path.iterdir() if path.name != MANIFEST_NAME}
+    left = {path.name: path.read_text() for path in files_in(tmp_path) if path.name != MANIFEST_NAME}
     assert left == dict.fromkeys(manifest["files"], manifest["name"])

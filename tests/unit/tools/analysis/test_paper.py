@@ -6,13 +6,14 @@ from xml.etree import ElementTree
 
 import pytest
 
-from fedbus.bus.process.outputs import OutputTakenError
+from fedbus.bus.process.outputs import RECEIPT, OutputTakenError
 from fedbus.tools.analysis.estimate_text import Interval, interval_text
 from fedbus.tools.analysis.paper.document import Paper, methods_of
 from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
 from fedbus.tools.analysis.paper.figures.panel import TALLEST, WIDE
-from fedbus.tools.analysis.paper.files import write_paper
+from fedbus.tools.analysis.paper.files import paper_files
 from fedbus.tools.analysis.paper.models import contrast_text
+from fedbus.tools.analysis.report.write import replace_report
 from fedbus.tools.cli.results.report import print_study
 from tests.support.papers import awkward_study
 
@@ -38,7 +39,7 @@ def test_the_table_of_patients_adds_nothing_to_hidden_counts():
 
 
 def test_models_are_compared_for_the_same_step_and_name_their_interactions(tmp_path):
-    write_paper(PAPER, tmp_path)
+    replace_report(tmp_path, paper_files(PAPER))
     figure = text_of(tmp_path / "figure-3.svg")
     assert "age: per 10" in figure
     assert figure.count("1.49 (1.23 to 1.81)") == 2
@@ -52,7 +53,7 @@ def test_an_interaction_is_not_worded_as_a_comparison_of_two_groups():
 
 
 def test_files_keep_all_digits_and_notes_and_no_formula(tmp_path):
-    write_paper(PAPER, tmp_path)
+    replace_report(tmp_path, paper_files(PAPER))
     _, arm, *_ = csv.DictReader((tmp_path / "coefficients.csv").read_text().splitlines())
     assert (arm["model"], float(arm["estimate"]), arm["ratio_high"]) == ("adjusted", 1 / 3, "inf")
     assert arm["level"].startswith("'=<b>")
@@ -61,13 +62,12 @@ def test_files_keep_all_digits_and_notes_and_no_formula(tmp_path):
 
 
 def test_a_later_report_removes_only_files_of_earlier_ones(tmp_path):
-    write_paper(PAPER, tmp_path)
-    (tmp_path / "figure-1.svg").rename(tmp_path / "figure-9.svg")
-    (tmp_path / "coefficients-notes.txt").write_text("Notes on coefficients.csv")
+    replace_report(tmp_path, paper_files(PAPER))
+    assert (tmp_path / "site_effects.csv").exists()
     own = tmp_path / "validation.csv"
     own.write_text("id,age")
-    paths = write_paper(Paper(awkward_study(is_masked=True), "masked"), tmp_path)
-    assert set(tmp_path.iterdir()) == {*paths, own}
+    paths = replace_report(tmp_path, paper_files(Paper(awkward_study(is_masked=True), "masked")))
+    assert set(tmp_path.iterdir()) == {*paths, own, tmp_path / RECEIPT}
     assert tmp_path / "site_effects.csv" not in paths
     assert re.search("Secure aggregation hides.*Random effects.*I² = 42%", text_of(tmp_path / "figure-4.svg"))
 
@@ -76,7 +76,7 @@ def test_somebodys_own_file_stops_the_report_before_it_writes(tmp_path):
     own = tmp_path / "baseline.csv"
     own.write_text("id,age")
     with pytest.raises(OutputTakenError):
-        write_paper(PAPER, tmp_path)
+        replace_report(tmp_path, paper_files(PAPER))
     assert list(tmp_path.iterdir()) == [own]
 
 

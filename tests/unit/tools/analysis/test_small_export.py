@@ -19,13 +19,13 @@ from fedbus.artifacts.exported.session import ExportedSession
 from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.analysis.earlier_export import without_other_model
-from fedbus.tools.analysis.model_export import INFERENCE, write_model
+from fedbus.tools.analysis.model_export import INFERENCE, replacing_export, write_model
 from fedbus.tools.analysis.run_model import ExportFormat
 from fedbus.tools.cli.demo.demo_folder import demo_folder
 from fedbus.tools.cli.demo.demo_outputs import keep_for_export
 from fedbus.tools.run_control.run_sources import RunSources
 from tests.support.exported_models import model_of, typed
+from tests.support.folders import content_of, names_in
 from tests.support.small_data import few_held_out
 from tests.support.small_encoders import PIXELS, small_encoder
 from tests.support.text_sites import built_encoder
@@ -127,7 +127,7 @@ def test_a_later_export_leaves_no_earlier_graph_for_pages(tmp_path: Path) -> Non
     model = model_of(DEFAULT_ARTIFACTS)
     write_model(model, tmp_path, bases=(DEFAULT_ARTIFACTS,))
     write_model(model, tmp_path, [ExportFormat.INT8])
-    assert [path.name for path in (tmp_path / "onnx").iterdir()] == ["model_quantized.onnx"]
+    assert names_in(tmp_path / "onnx") == ["model_quantized.onnx"]
     config = json.loads((tmp_path / "config.json").read_bytes())
     assert config["transformers.js_config"] == {"dtype": "q8"}
     assert "hidden_size" in config
@@ -139,11 +139,11 @@ def test_the_files_of_another_model_go_unless_the_export_fails(tmp_path: Path) -
 
     def files_after(*options: object) -> set[str]:
         typed("model", "export", tmp_path / "run", "-o", out, *options)
-        return {path.name for path in out.rglob("*") if path.is_file()}
+        return {Path(name).name for name in content_of(out)}
 
     of_base = files_after("--round", 0)
     (out / "index.html").write_text("mine")
-    with pytest.raises(KeyError), without_other_model(out, "another digest"):
+    with pytest.raises(KeyError), replacing_export(out, "another digest"):
         raise KeyError
     assert files_after("--round", 0, "--format", "raw") == {*of_base, "index.html"}
     assert files_after("--format", "raw") == {"parameters.f32", "model_info.json", "README.md", "index.html"}

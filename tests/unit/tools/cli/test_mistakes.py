@@ -58,7 +58,7 @@ MISTAKES = {
     "dlq retry": "give a sequence or --all",
     "gc --older-than 1": "greater than or equal to 600",
     "model export shop": "Missing option",
-    "model export shop -o .": ". is not empty and has no earlier export [export_folder]\n  choose a new folder",
+    "site schema -o words.jsonl": "no record of writing it [output_taken]\n  move it away or delete it",
     "model export shop -o words.jsonl": "words.jsonl is not a folder",
     "evaluate --model nope --model nope --data none": "there is no file or folder nope",
     "evaluate": "Missing option '--model'",

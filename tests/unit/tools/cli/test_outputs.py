@@ -1,8 +1,9 @@
-"""Commands replace their own earlier files, and no others."""
+"""Commands replace their own unedited files, and no others."""
 
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -10,10 +11,13 @@ from typer.testing import CliRunner, Result
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.outputs import RECEIPT
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import USERS
 from fedbus.data.user_dataset import encode_examples
 from fedbus.tools.cli.main import app
+from tests.support.folders import content_of, names_in
+from tests.support.small_data import few_held_out
 from tests.unit.data.pictures import picture, save
 
 COMMANDS = {
@@ -24,6 +28,17 @@ COMMANDS = {
     "labels": "data labels match {inputs}/answers.json --classes {inputs}/classes.txt -o {out}/labels.json",
     "site": "site prepare {users} --name here --users 2 -o {out}",
     "logins": "nats-config -o {out}",
+    "prepare": "data prepare {inputs}/table.csv -o {out}",
+    "schema": "site schema {inputs}/table.csv -o {out}/schema.json",
+    "simulate": "simulate --users 2 --rounds 1 --workers 1 --held-out {held_out} -o {out}",
+    "fit": "simulate --data {inputs}/table.csv --model linear --users 2 --examples 50 --workers 1 -o {out}",
+    "model": "model export {inputs}/run -o {out}",
+    "report": "report {inputs}/run -o {out}",
+    "users": "users {inputs}/run -o {out}/users.csv",
+    "predict": "model predict {inputs}/run {inputs}/pictures -o {out}/predictions.csv",
+    "plot": "plot {inputs}/run/recording.jsonl.gz -o {out}/figure.svg",
+    "tables": "export {inputs}/run --to csv -o {out}",
+    "package": "client-package -o {out}",
 }
 MINE = b"mine, and there is no copy of it\n"
 
@@ -36,34 +51,73 @@ def inputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     save(picture(1), folder / "pictures" / "1.png")
     (folder / "answers.json").write_text(json.dumps({"1": "bag"}))
     (folder / "classes.txt").write_text("bag\ncoat\n")
+    rows = (f"{20 + row % 53},{row * 7 % 31}.5,{'no' if row % 3 else 'yes'}" for row in range(200))
+    (folder / "table.csv").write_text("\n".join(["age,dose,label", *rows]))
+    assert run("simulate", folder, folder / "run").exit_code == 0
     return folder
 
 
 def run(command: str, inputs: Path, out: Path, *more: str) -> Result:
-    said = COMMANDS[command].format(artifacts=DEFAULT_ARTIFACTS, users=USERS, inputs=inputs, out=out)
+    folders = {"artifacts": DEFAULT_ARTIFACTS, "users": USERS, "held_out": few_held_out()}
+    said = COMMANDS[command].format(inputs=inputs, out=out, **folders)
     return CliRunner().invoke(app, [*said.split(), *more])
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_command_replaces_its_own_files_and_no_others(command: str, inputs: Path, tmp_path: Path) -> None:
+def test_a_command_replaces_its_own_unedited_files_and_no_others(command: str, inputs: Path, tmp_path: Path) -> None:
     first = tmp_path / "first"
     first.mkdir()
     again = ["--force"] if command == "logins" else []
     for more in ([], again):
         result = run(command, inputs, first, *more)
         assert result.exit_code == 0, result.exception
-    # Examples of a site are named after their digest, which no other file has.
-    names = [path.name for path in first.iterdir() if not path.name.startswith("sha256-")]
+    # Files of examples have names that no other file has, and their manifest reports a change as damage.
+    names = [name for name in content_of(first) if not name.startswith(("sha256-", "vectors-"))]
     assert names
-    for name in names:
-        folder = tmp_path / f"with {name}".replace(" ", "-")
-        folder.mkdir()
-        (folder / name).write_bytes(MINE)
-        result = run(command, inputs, folder)
-        assert isinstance(result.exception, FedbusError), (name, result.output)
-        assert result.exception.code in ("output_taken", "config_exists")
-        assert [path.name for path in folder.iterdir()] == [name]
-        assert (folder / name).read_bytes() == MINE
+    for number, name in enumerate(names):
+        foreign = tmp_path / f"foreign-{number}"
+        (foreign / name).parent.mkdir(parents=True)
+        (foreign / name).write_bytes(MINE)
+        edited = shutil.copytree(first, tmp_path / f"edited-{number}")
+        with (edited / name).open("ab") as file:
+            file.write(b"\n")
+        for folder in (foreign, edited):
+            before = (names_in(folder), content_of(folder))
+            result = run(command, inputs, folder)
+            assert isinstance(result.exception, FedbusError), (name, result.output)
+            assert str(folder / name) in result.exception.message
+            assert (names_in(folder), content_of(folder)) == before
+        assert not (foreign / RECEIPT).exists()
+
+
+def test_an_export_leaves_another_projects_readme_and_model(inputs: Path, tmp_path: Path) -> None:
+    for name in ("README.md", "inference.onnx"):
+        (tmp_path / name).write_bytes(MINE)
+    result = run("model", inputs, tmp_path)
+    assert isinstance(result.exception, FedbusError)
+    assert f"{tmp_path / 'README.md'} exists" in result.exception.message
+    assert content_of(tmp_path) == {"README.md": MINE, "inference.onnx": MINE}
+
+
+def test_a_dataset_without_a_receipt_is_prepared_again_unless_its_schema_was_edited(
+    inputs: Path, tmp_path: Path
+) -> None:
+    for is_edited in (False, False, True):
+        (tmp_path / RECEIPT).unlink(missing_ok=True)
+        if is_edited:
+            (tmp_path / "schema.json").write_text((tmp_path / "schema.json").read_text().replace("dose", "mg"))
+        assert run("prepare", inputs, tmp_path).exit_code == int(is_edited)
+    assert "mg" in (tmp_path / "schema.json").read_text()
+
+
+@pytest.mark.parametrize("name", ["connection.json", "nats/nats-server.conf"])
+def test_a_broker_refuses_a_store_with_another_programs_settings(tmp_path: Path, name: str) -> None:
+    (tmp_path / "nats").mkdir()
+    (tmp_path / name).write_bytes(MINE)
+    result = CliRunner().invoke(app, ["broker", "--store", str(tmp_path), "--nats-port", "0"])
+    assert isinstance(result.exception, FedbusError), result.output
+    assert name in result.exception.message
+    assert (tmp_path / name).read_bytes() == MINE
 
 
 def test_a_login_that_the_operator_completed_is_kept(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.bus.process.outputs import HEAD_BYTES, OutputTakenError
+from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.testing import simulate
 from fedbus.tools.analysis.result_table import ResultTable, as_csv, as_frame, as_pandas, as_polars
@@ -152,7 +152,6 @@ def test_all_tables_are_written(tmp_path: Path):
     [
         {"grid": {"rounds": [1, 2]}},
         {"runs": [{"name": "a, b"}, {"name": "c"}], "columns": "run"},
-        {"runs": [{"name": "a" * (HEAD_BYTES // 2)}, {"name": "b"}]},
     ],
 )
 def test_tables_of_an_earlier_sweep_are_replaced(tmp_path: Path, content: dict[str, Any]):

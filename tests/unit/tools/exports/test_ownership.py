@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.recording.files import RecordingContent
-from fedbus.tools.exports.trackers import ExportOccupiedError
 from tests.support.exporting import export, foreign, view_of
 
 DAY = timedelta(days=1)
@@ -20,7 +20,7 @@ def content(folder: Path) -> dict[str, bytes]:
     return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
-@pytest.mark.parametrize("text", ["when,what\n", "", "no table at all\0\xff"])
+@pytest.mark.parametrize("text", ["when,what\n", "round,model_sha256\n", "no table at all\0\xff"])
 @pytest.mark.parametrize("name", ["rounds", "users", "clients"])
 @pytest.mark.parametrize("target", ["csv", "parquet"])
 def test_a_file_that_no_export_wrote_is_not_overwritten(
@@ -30,7 +30,7 @@ def test_a_file_that_no_export_wrote_is_not_overwritten(
     file.parent.mkdir()
     file.write_text(text, encoding="latin-1")
     before = content(tmp_path)
-    with pytest.raises(ExportOccupiedError, match=str(file)):
+    with pytest.raises(OutputTakenError, match=str(file)):
         export(target, view_of(recorded_run, "shop"), tmp_path)
     assert content(tmp_path) == before
 

@@ -6,6 +6,7 @@ import pytest
 
 from fedbus.bus.broker.accounts import authorization, new_passwords
 from fedbus.bus.broker.cluster import common_config
+from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.tools.system.own_server import ACCOUNT_CONFIG, CONFIG, NEXT_CONFIG, ConfigExistsError, write_logins
 
 HOSTS = ["one", "two", "three"]
@@ -47,6 +48,15 @@ def test_an_edited_config_is_kept(tmp_path: Path, edit: str) -> None:
     with pytest.raises(ConfigExistsError):
         write_logins(tmp_path)
     assert (tmp_path / CONFIG).read_text().endswith(edit)
+
+
+def test_a_changed_permission_is_kept(tmp_path: Path) -> None:
+    write_logins(tmp_path)
+    edited = (tmp_path / CONFIG).read_text().replace("allow", "deny", 1)
+    (tmp_path / CONFIG).write_text(edited)
+    with pytest.raises(OutputTakenError, match=CONFIG):
+        write_logins(tmp_path)
+    assert (tmp_path / CONFIG).read_text() == edited
 
 
 def test_other_hosts_need_force(tmp_path: Path) -> None:

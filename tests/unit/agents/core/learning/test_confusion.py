@@ -16,7 +16,7 @@ from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.analysis.report.build import build_report
-from fedbus.tools.analysis.report.write import write_report
+from fedbus.tools.analysis.report.write import json_file, replace_report
 from fedbus.tools.views.run import RunView
 from tests.conftest import SMALL_RUN
 from tests.support.imagenet_names import imagenet_like_names
@@ -93,7 +93,7 @@ def test_the_report_of_a_thousand_classes_is_small(tmp_path: Path):
     )
     stored = EvaluationDetails.model_validate_json(many.model_dump_json())
     report = build_report(RunView.of(a_run()[0].events), stored)
-    path, *_ = write_report(report, [], tmp_path)
+    path, *_ = replace_report(tmp_path, json_file(report))
     assert report.confusion is not None
     assert report.confusion.final == many.updated.confusion
     assert path.stat().st_size < 2_000_000

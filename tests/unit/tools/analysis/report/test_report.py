@@ -12,16 +12,9 @@ from rich.console import Console
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, UpdateSubmitted
-from fedbus.tools.analysis.report import (
-    RunReport,
-    best_in_words,
-    build_report,
-    results_in_words,
-    summary_table,
-    write_report,
-)
+from fedbus.tools.analysis.report import RunReport, best_in_words, build_report, results_in_words, summary_table
 from fedbus.tools.analysis.report.build import NoSuchRunError
-from fedbus.tools.analysis.report.write import render_html
+from fedbus.tools.analysis.report.write import json_file, render_html, replace_report
 from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, Stream, config, planned, run_started
 from tests.unit.tools.analysis.report.runs import CLASSES, IMAGES, a_run, evaluated, model_of
@@ -41,7 +34,7 @@ def report_on(stream: Stream, details: dict[str, Any], **clients: int) -> RunRep
 
 
 def test_the_json_has_the_documented_keys(tmp_path: Path):
-    path, *_ = write_report(report_of(), [], tmp_path / "new" / "folder")
+    path, *_ = replace_report(tmp_path / "new" / "folder", json_file(report_of()))
     content = json.loads(path.read_text())
     documented = {
         *("run", "status", "seed", "users", "images_per_user", "augmentations"),

@@ -21,6 +21,7 @@ from fedbus.data.errors import ExchangeError, PartitionError, PreparationError, 
 from fedbus.data.fashion_mnist import USERS
 from fedbus.data.images.json_files import IMAGES_NAME, LABELS_NAME, import_sources
 from fedbus.tools.cli.main import app as fedbus
+from tests.support.folders import names_in
 from tests.unit.data.pictures import picture, save
 
 
@@ -204,7 +205,7 @@ def test_a_folder_has_one_dataset_or_two_and_never_both(tmp_path: Path) -> None:
     ):
         result = run("prepare", tmp_path / source, "-o", out, *options)
         assert result.exit_code == 0, result.exception
-        assert {path.name for path in out.iterdir()} == expected
+        assert set(names_in(out)) == expected
     (out / "users" / "notes.txt").write_text("mine")
     assert f"removed the earlier dataset in {out / 'users'}\n" in run("prepare", tmp_path / "a.csv", "-o", out).stdout
     assert [path.name for path in (out / "users").iterdir()] == ["notes.txt"]

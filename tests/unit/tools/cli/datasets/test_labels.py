@@ -27,6 +27,7 @@ from fedbus.agents.core.labels.errors import (
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import RecordedLabels
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
+from fedbus.bus.process.outputs import RECEIPT, OutputTakenError
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
 from fedbus.data.image_format import ImageFormat
@@ -74,6 +75,14 @@ def test_classes_may_be_a_json_list(matched: Path, tmp_path: Path):
     again = tmp_path / "again.json"
     run("match", tmp_path / "answers.json", "--classes", tmp_path / "classes.json", "-o", again)
     assert again.read_text() == matched.read_text()
+
+
+def test_a_label_that_was_changed_in_an_editor_is_never_replaced(matched: Path, tmp_path: Path):
+    matched.write_text(matched.read_text().replace('"1": "tabby, tabby cat"', '"1": "beagle"'))
+    run("review", matched, "--set", "2=crane")
+    with pytest.raises(OutputTakenError, match="changed"):
+        run("match", tmp_path / "answers.json", "--classes", tmp_path / "classes.txt", "-o", matched)
+    assert json.loads(matched.read_text())["matched"] == {"1": "beagle", "2": "crane"}
 
 
 def test_review_lists_what_is_open_and_settles_it_by_hand(matched: Path):
@@ -251,6 +260,7 @@ def test_a_file_that_does_not_record_what_was_settled_is_kept_aside(dataset: Pat
     del content["settled"]
     earlier = json.dumps(content, indent=2)
     out.write_text(earlier)
+    (tmp_path / RECEIPT).unlink()
     assert "it is kept as" in run("run", dataset, "-o", out).output
     assert (out.read_text(), (tmp_path / "labels.json.2").read_text()) == (new, earlier)
     assert (tmp_path / "labels.json.1").read_text() == "mine"
