@@ -26,15 +26,14 @@ def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:
     if dataset.manifest.image is None or not labels.exists():
         return {}
     with labels.opened() as store:
-        labels.take_in_edits(store, note, dataset.classes)
+        read = labels.take_in_edits(store, note, dataset.classes)
         if not store.corrections():
             return {}
         photos = [photo_id(pixels) for pixels in dataset.images]
         with store.locked():
             carried = _carry_over(store, dataset, photos)
             _follow_moves(store, dataset, photos, note)
-        # The edits have been noted above.
-        labels.update_file(store, lambda sentence: None, dataset.classes)
+        labels.write_file(store, read, note)
         corrected = {photo: newest.label for photo, newest in store.corrections().items() if newest.label}
         files = store.files()
         entries = store.entries()

@@ -9,13 +9,14 @@ Two columns let fedbus tell a person's edit from a stale copy, and from a spread
 from __future__ import annotations
 
 import csv
+import io
 import re
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from fedbus.data.csv_text import csv_text
+from fedbus.data.csv_text import csv_cell
 from fedbus.data.encodings import decode
 from fedbus.data.formats.dialects import Dialect, rows_in
 from fedbus.tools.review.errors import LabelListError
@@ -31,14 +32,34 @@ _AGAIN = "save it as CSV with its first row, or delete it: fedbus writes it agai
 
 
 class Row(NamedTuple):
-    """The cells of a row, without blanks around them. Those of a deleted column are None."""
+    """The cells of a row, without blanks around them. Those of a deleted column are None.
+
+    ``cells`` are all of them, as they are in the file.
+    """
 
     number: int
     file: str
     label: str
+    probability: str | None
     given_by: str | None
     label_before: str | None
     id: str | None
+    cells: Sequence[str]
+
+
+class Sheet(NamedTuple):
+    """A saved file.
+
+    Attributes:
+        header: the cells of its header. ``names`` are the same in the spelling of ``COLUMNS``.
+        rows: the rows with a label or an id.
+        has_other_rows: whether it has any further text, such as a title or a sum.
+    """
+
+    header: Sequence[str] = ()
+    names: Sequence[str] = ()
+    rows: Sequence[Row] = ()
+    has_other_rows: bool = False
 
 
 def checksum(label: str | None) -> str:
@@ -46,10 +67,19 @@ def checksum(label: str | None) -> str:
     return f"{zlib.crc32((label or '').encode()):08x}"
 
 
-def file_content(entries: Iterable[Entry], corrections: Mapping[str, Correction]) -> bytes:
-    """Return the CSV file for these photos."""
-    rows = (_cells(entry, corrections.get(entry.photo, NO_CORRECTION)) for entry in entries)
-    text = csv_text([COLUMNS, *rows])
+def file_content(
+    entries: Iterable[Entry], corrections: Mapping[str, Correction], own_rows: Sequence[Sequence[str]] = ()
+) -> bytes:
+    """Return the CSV file for these photos. ``own_rows`` continue the header and each row, as a person typed them."""
+    rows = [list(COLUMNS)]
+    for entry in entries:
+        cells = _cells(entry, corrections.get(entry.photo, NO_CORRECTION))
+        rows.append([csv_cell(cell or "") for cell in cells])
+    for row, own_cells in zip(rows, own_rows, strict=False):
+        row += own_cells
+    file = io.StringIO(newline="")
+    csv.writer(file, lineterminator="\n").writerows(rows)
+    text = file.getvalue()
     # Without a byte order mark, Excel reads the file in the code page of Windows.
     return text.encode("ascii" if text.isascii() else "utf-8-sig")
 
@@ -64,16 +94,23 @@ def _cells(entry: Entry, correction: Correction) -> tuple[str | None, ...]:
     return entry.file, label, probability, given_by if label else None, label, row_id
 
 
-def read_rows(path: Path, content: bytes) -> list[Row]:
-    """Return the rows that are not empty. Raise LabelListError if the columns file and label are missing."""
+def has_only_usual_columns(content: bytes) -> bool:
+    """Return whether a file that fedbus has written has no column of a person."""
+    return content.partition(b"\n")[0].endswith(",".join(COLUMNS).encode())
+
+
+def read_sheet(path: Path, content: bytes) -> Sheet:
+    """Read a saved file. Raise LabelListError if the columns file and label are missing."""
     try:
         text = decode(content).text
     except UnicodeError as error:
         raise LabelListError(f"{path} is not a text file", hint=_AGAIN) from error
     if not text.strip():
-        return []
+        return Sheet()
     dialect, names = _header(path, text)
+    header: Sequence[str] = ()
     rows = []
+    has_other_rows = False
     for number, cells in _numbered_rows(path, text, dialect):
         is_header = _as_names(cells)[: len(names)] == names
         by_name = dict(zip(names, map(str.strip, cells), strict=False))
@@ -81,11 +118,19 @@ def read_rows(path: Path, content: bytes) -> list[Row]:
         if has_id and not ROW_ID.fullmatch(by_name.get("id", "").lower()):
             hint = f"put a label that contains {dialect.separator!r} in double quotes, and keep the other cells"
             raise LabelListError(f"{path}, row {number}: the cells do not match the header", hint=hint)
-        # Titles and sums have no label and no id.
-        if not is_header and (has_id or by_name.get("label")):
-            optional = map(by_name.get, ("given_by", "label_before", "id"))
-            rows.append(Row(number, by_name.get("file", ""), by_name.get("label", ""), *optional))
-    return rows
+        if is_header:
+            header = header or cells
+        elif has_id or by_name.get("label"):
+            rows.append(_row(number, by_name, cells))
+        elif any(map(str.strip, cells)):
+            has_other_rows = True
+    return Sheet(header, names, rows, has_other_rows)
+
+
+def _row(number: int, by_name: Mapping[str, str], cells: Sequence[str]) -> Row:
+    probability, given_by, label_before, row_id = map(by_name.get, ("probability", "given_by", "label_before", "id"))
+    file = by_name.get("file", "")
+    return Row(number, file, by_name.get("label", ""), probability, given_by, label_before, row_id, cells)
 
 
 def _header(path: Path, text: str) -> tuple[Dialect, list[str]]:

@@ -6,16 +6,17 @@ import hashlib
 import re
 import shlex
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.files import kept_aside, write_atomically
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_short_text
 from fedbus.data.wording import Note
-from fedbus.tools.review.csv_file import ROW_ID, file_content, read_rows
+from fedbus.tools.review.csv_file import ROW_ID, file_content, read_sheet
 from fedbus.tools.review.edits import take_in
 from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.own_columns import own_columns
 from fedbus.tools.review.settings import ReviewSettings
 from fedbus.tools.review.store import Store, opened_store
 
@@ -69,23 +70,25 @@ class LabelList:
             content = self._content()
             if _digest(content) != store.written_digest():
                 classes = list(dict.fromkeys([*further_classes, *store.run().classes]))
-                take_in(self.path, read_rows(self.path, content), store, classes, note)
+                take_in(self.path, read_sheet(self.path, content).rows, store, classes, note)
         return content
 
     def update_file(self, store: Store, note: Note, further_classes: Sequence[str] = ()) -> None:
         """Take in the edits of the CSV file, and write it again. Raise as ``take_in_edits`` does, and keep it then."""
-        read = self.take_in_edits(store, note, further_classes)
+        self.write_file(store, self.take_in_edits(store, note, further_classes), note)
+
+    def write_file(self, store: Store, read: bytes, note: Note) -> None:
+        """Replace the content that ``take_in_edits`` has read, and keep the columns that a person has added."""
         with store.locked():
             entries = store.entries()
-            content = file_content(entries, store.corrections())
+            own = own_columns(self.path, read, entries, is_edited=_digest(read) != store.written_digest())
+            content = file_content(entries, store.corrections(), own.rows)
             # If a spreadsheet has saved the file just now, the next call takes that in.
             if not entries or content == read or self._content() != read:
                 return
-            if read and _digest(read) != store.written_digest():
-                # The person may have added columns or notes, which the new file lacks.
-                with suppress(OSError):
-                    write_atomically(self.path.with_suffix(".csv.bak"), read)
             try:
+                if not own.is_everything:
+                    note(f"{self.path} has text that belongs to no listed photo; {kept_aside(self.path)} keeps it")
                 write_atomically(self.path, content)
             except OSError as error:
                 # On Windows, a spreadsheet locks the file that it shows.

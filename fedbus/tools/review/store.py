@@ -28,6 +28,7 @@ CREATE TABLE IF NOT EXISTS corrections (
 );
 CREATE TABLE IF NOT EXISTS edits (row_id TEXT PRIMARY KEY, label TEXT);
 """
+GivenBy = Literal["labeller", "folder"]
 
 
 class Entry(NamedTuple):
@@ -36,7 +37,7 @@ class Entry(NamedTuple):
     file: str
     photo: str
     label: str | None
-    given_by: Literal["labeller", "folder"]
+    given_by: GivenBy
     guess: str | None
     probability: float | None
     doubt: float | None

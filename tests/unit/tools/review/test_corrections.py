@@ -63,6 +63,10 @@ def edit(labels: LabelList, row: int, label: str) -> Rows:
     return rows
 
 
+def copies_of(labels: LabelList) -> list[bytes]:
+    return [path.read_bytes() for path in sorted(labels.path.parent.glob("*.csv.*"))]
+
+
 def correct_on_page(labels: LabelList, photo: LabelledPhoto, label: str | None) -> None:
     with labels.opened() as store:
         labels.take_in_edits(store, print)
@@ -118,10 +122,49 @@ async def test_the_file_survives_a_spreadsheet(next_run: NextRun, separator: str
     for number, label in {0: "2", 1: "Äpfel, grün", 2: "'=cmd()", 3: "'1-2"}.items():
         rows[number]["label"] = label
     save(labels, rows[::-1][2:], separator, encoding)
-    saved = labels.path.read_bytes()
     assert next_run(photos, classes) == {0: "002", 1: "Äpfel, grün", 2: "=cmd()", 3: "1-2"}
     assert len(rows_of(labels)) == len(photos)
-    assert labels.path.with_suffix(".csv.bak").read_bytes() == saved
+    assert [row["my note"] for row in rows_of(labels)] == ["keep; this"] * 10 + [""] * 2
+    assert copies_of(labels) == []
+
+
+async def test_added_columns_stay_with_their_photos(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    notes = ['two\nlines, "quoted"', "=B2", "-", " größer ", "", "001"]
+    rows = [{"note": note, **row, "shelf": row["file"]} for note, row in zip(notes, rows_of(labels), strict=True)]
+    save(labels, rows[::-1])
+    for label in ("leek", "pear"):
+        correct_on_page(labels, PHOTOS[0], label)
+        edit(labels, 3, label)
+        assert next_run() == {0: label, 3: label}
+    renamed = PHOTOS[1]._replace(file="train/99.jpg")
+    await listed([PHOTOS[0], renamed, *PHOTOS[2:]], run=2)
+    kept = {row["shelf"]: row["note"] for row in rows_of(labels)}
+    assert kept == {photo.file: note for photo, note in zip(PHOTOS, notes, strict=True)}
+    assert (rows_of(labels)[-1]["file"], rows_of(labels)[-1]["note"]) == ("train/99.jpg", "=B2")
+    assert copies_of(labels) == []
+
+
+async def test_copies_of_a_photo_keep_their_own_cells_also_without_a_header() -> None:
+    labels = await listed([PHOTOS[0], PHOTOS[0]._replace(file="train/copy.jpg")])
+    header, first, second = labels.path.read_text().splitlines()
+    labels.path.write_text(f"{header}\n{second},,copy\n{first},,original\n")
+    correct_on_page(labels, PHOTOS[0], "leek")
+    assert [line.rpartition(",")[2] for line in labels.path.read_text().splitlines()] == ["", "original", "copy"]
+
+
+async def test_text_that_the_new_file_lacks_stays_in_copies_that_nothing_replaces(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    versions = []
+    for old, new in (("file,", "Checked on Monday\nfile,"), ("0.50", "unsure")):
+        labels.path.write_text(labels.path.read_text().replace(old, new, 1))
+        versions.append(labels.path.read_bytes())
+        correct_on_page(labels, PHOTOS[5], "leek")
+    save(labels, [{**row, "note": "blurred"} for row in rows_of(labels)])
+    next_run()
+    versions.append(labels.path.read_bytes())
+    await listed(PHOTOS[1:], run=2)
+    assert copies_of(labels) == versions
 
 
 async def test_replace_all_and_the_word_person_and_added_rows_count(next_run: NextRun) -> None:
