@@ -78,8 +78,8 @@ class GatewaySettings(BaseSettings, Limits):
         default=30.0,
         gt=0,
         le=36_500,
-        description="days without use after which uploaded data are deleted. An unfinished upload is deleted after "
-        "one day",
+        description="days after which uploaded data that no run uses are deleted. An unfinished upload is deleted "
+        "after one day",
     )
     url_file: Path | None = Field(
         default=None, description="file to which the gateway writes its address when it listens"

@@ -7,6 +7,7 @@ datasets (``prepare``), and polls ``state`` until it can show the ``summary``.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Set
 from contextlib import AbstractAsyncContextManager
 from typing import Any
 from weakref import WeakValueDictionary
@@ -19,10 +20,12 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.request_body import Body, read_body, read_bytes
 from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import EventBus
 from fedbus.bus.process.tasks import background
 from fedbus.tools.dashboard.data_folder import DataFolder, DataUnknownError, Entry
 from fedbus.tools.dashboard.data_jobs import SUMMARY_FILE, UNLABELLED_FILE, DataJobs, JobRequest, JobStatus
-from fedbus.tools.dashboard.run_control import MayNotManageError
+from fedbus.tools.dashboard.run_control import MayNotManageError, NewRun
+from fedbus.tools.run_control.run_lookup import is_deleted
 
 MAX_PARTS = 4 << 20
 """Maximum bytes of a request with parts of files. The dashboard sends about 1 MiB in each, because that is the
@@ -46,8 +49,9 @@ class NewPreparation(Body):
 class DataControl:
     """The HTTP endpoints for uploaded data. All of them require the role ``admin``."""
 
-    def __init__(self, settings: GatewaySettings, *, may_manage_runs: bool) -> None:
+    def __init__(self, settings: GatewaySettings, bus: EventBus, *, may_manage_runs: bool) -> None:
         self.folder = DataFolder(settings)
+        self._bus = bus
         self._may_manage_runs = may_manage_runs
         self._settings = settings
         self.jobs = DataJobs()
@@ -65,7 +69,7 @@ class DataControl:
             await self._check()
         except FedbusError as error:
             problem = f"{error.message}; {error.hint}"
-        entries = [] if problem else await asyncio.to_thread(self.folder.entries)
+        entries = [] if problem else await self._entries()
         limits = {"max_files": self._settings.max_data_files, "max_bytes": self._settings.max_data_bytes}
         return JSONResponse({"problem": problem, **limits, "entries": [self._state(entry) for entry in entries]})
 
@@ -104,8 +108,8 @@ class DataControl:
     async def prepare(self, request: Request) -> Response:
         """Prepare an upload whose files have all arrived. This stops an earlier preparation of the same data."""
         body = await read_body(request, NewPreparation)
-        entry = await self._entry(request)
-        async with self._locks.setdefault(entry.id, asyncio.Lock()):
+        async with self._locks.setdefault(request.path_params["id"], asyncio.Lock()):
+            entry = await self._entry(request)
             if not entry.is_complete:
                 entry = await asyncio.to_thread(self.folder.complete, entry.id)
             entry = await asyncio.to_thread(self.folder.update, entry, options=body.options)
@@ -121,6 +125,33 @@ class DataControl:
             await self.jobs.stop(entry.id)
             await asyncio.to_thread(self.folder.delete, entry.id)
         return JSONResponse({})
+
+    async def keep_for(self, run: str, form: NewRun) -> None:
+        """Keep the upload that a new run uses, directly or through the run that it repeats, until that is deleted."""
+        for entry in await asyncio.to_thread(self.folder.entries):
+            if entry.id == form.data or form.like in entry.runs:
+                await self._change_runs(entry.id, added={run})
+
+    async def _entries(self) -> list[Entry]:
+        """Return all uploads. One whose last run has been deleted begins to expire now."""
+        entries = []
+        for entry in await asyncio.to_thread(self.folder.entries):
+            deleted = {run for run in entry.runs if await self._is_deleted(run)}
+            entries.append(await self._change_runs(entry.id, removed=deleted) if deleted else entry)
+        return entries
+
+    async def _is_deleted(self, run: str) -> bool:
+        try:
+            return await is_deleted(self._bus, run)
+        except FedbusError:
+            # Without the broker, the upload stays.
+            return False
+
+    async def _change_runs(self, id: str, *, added: Set[str] = frozenset(), removed: Set[str] = frozenset()) -> Entry:
+        async with self._locks.setdefault(id, asyncio.Lock()):
+            entry = await asyncio.to_thread(self.folder.entry, id)
+            runs = {*entry.runs, *added} - removed
+            return await asyncio.to_thread(self.folder.update, entry, runs=tuple(sorted(runs)))
 
     async def _check(self) -> None:
         """Check that runs can use uploaded data.
@@ -148,9 +179,10 @@ class DataControl:
         phase = "over" if entry.is_complete else "uploading"
         if job is not None and not job.is_over and job.report.problem is None:
             phase = "waiting" if job.process is None else "preparing"
+        expiry = self.folder.expiry(entry)
         return {
             **entry.model_dump(mode="json"),
-            "expires": self.folder.expiry(entry).isoformat(),
+            "expires": expiry.isoformat() if expiry else None,
             "phase": phase,
             "ahead": 0 if job is None else self.jobs.ahead_of(job),
             **report.model_dump(mode="json"),

@@ -70,7 +70,8 @@ class Entry(BaseModel):
     Attributes:
         name: name of the file or folder, as the uploader's device has it.
         files: number of files. `size` is that of all files together, in bytes.
-        used: when the data were last prepared or used for a run. They are deleted some time after that.
+        used: when the data were last prepared, or lost their last run. They are deleted some time after that.
+        runs: the runs that were started with the data, and keep them from expiring.
         is_complete: whether all files have arrived.
         options: the options with which the data were last prepared.
     """
@@ -83,6 +84,7 @@ class Entry(BaseModel):
     size: int
     created: datetime
     used: datetime
+    runs: tuple[str, ...] = ()
     is_complete: bool = False
     options: dict[str, Any] = {}
 
@@ -157,15 +159,18 @@ class DataFolder:
         for path in self._root.glob(f"*/{ENTRY_FILE}"):
             with contextlib.suppress(DataUnknownError):
                 entry = self.entry(path.parent.name)
-                if datetime.now(UTC) > self.expiry(entry):
+                expiry = self.expiry(entry)
+                if expiry and datetime.now(UTC) > expiry:
                     log.info("deleting the data %s, which expired", entry.id)
                     self.delete(entry.id)
                 else:
                     found.append(entry)
         return sorted(found, key=lambda entry: entry.used, reverse=True)
 
-    def expiry(self, entry: Entry) -> datetime:
-        """Return when an upload is deleted if it is not used before."""
+    def expiry(self, entry: Entry) -> datetime | None:
+        """Return when an upload is deleted if it is not used before, or None while it has a run."""
+        if entry.runs:
+            return None
         lifetime = timedelta(days=self._settings.data_days) if entry.is_complete else UNFINISHED_LIFETIME
         return entry.used + lifetime
 

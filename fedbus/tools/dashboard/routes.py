@@ -35,8 +35,8 @@ from fedbus.tools.status.diagnosis import diagnosing
 async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) -> AsyncIterator[list[BaseRoute]]:
     """Yield the dashboard's routes and the gateway's own. Background jobs prepare uploads until the block ends."""
     may_manage_runs = driver.settings.may_manage_runs(driver.bus.connection.settings)
-    data = DataControl(driver.settings, may_manage_runs=may_manage_runs)
-    runs = RunControl(driver, data.folder)
+    data = DataControl(driver.settings, driver.bus, may_manage_runs=may_manage_runs)
+    runs = RunControl(driver, data.folder, on_started=data.keep_for)
     downloads = Downloads(driver)
     guard = driver.access.guard
     research = Research(driver, runs)

@@ -97,7 +97,10 @@ class RunControl:
     They check no permissions themselves. Their routes demand the role ``admin``, or the researcher who started the run.
     """
 
-    def __init__(self, driver: CoreDriver, data: DataFolder) -> None:
+    def __init__(
+        self, driver: CoreDriver, data: DataFolder, *, on_started: Callable[[str, NewRun], Awaitable[None]]
+    ) -> None:
+        self._on_started = on_started
         self._driver = driver
         self._data = data
         self._password = driver.settings.operator_password
@@ -148,6 +151,7 @@ class RunControl:
         work = self.as_operator(lambda bus: begin_run(bus, name, run.config, run.sources, first_round=True))
         # This reads and hashes data and model. A separate event loop in a thread keeps the gateway responsive.
         await asyncio.to_thread(asyncio.run, work)
+        await self._on_started(name, form)
         return JSONResponse({"run": name}, 201)
 
     async def start_round(self, request: Request) -> Response:

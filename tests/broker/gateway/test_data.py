@@ -9,6 +9,7 @@ import os
 import random
 import zipfile
 from collections.abc import AsyncIterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.run_control.deletion.removal import delete_run
 from tests.broker.gateway.conftest import JOIN, Gateway, granted, reading, serving
 from tests.unit.data.formats.test_child_process import DEEP_KEY
 
@@ -143,6 +145,21 @@ async def test_a_run_trains_on_uploaded_images(gateway: Gateway, page: httpx2.As
     assert started is not None
     assert isinstance(started.event.data, RunStarted)
     assert (started.event.data.users, started.event.data.config.labelling.error_rate) == (12, 0)
+
+    async def expiries() -> list[str | None]:
+        return [entry["expires"] for entry in (await page.get("/data")).json()["entries"]]
+
+    # Its runs keep an upload, however old it is.
+    assert (await page.post("/runs", json={"name": "again", "like": "photos"})).status_code == 201
+    entry = tmp_path / "data" / id / "entry.json"
+    for name in ("photos", "again"):
+        entry.write_text(json.dumps({**json.loads(entry.read_text()), "used": "2020-01-01T00:00:00Z"}))
+        assert await expiries() == [None]
+        assert (await page.post(f"/runs/{name}/cancel", json={})).status_code == 200
+        assert await expiries() == [None]
+        await delete_run(gateway.bus, name, lambda *_: None)
+    (expiry,) = await expiries()
+    assert (datetime.fromisoformat(expiry or "") - datetime.now(UTC)).days == 29
 
 
 async def test_only_administrators_upload_and_no_other_site_does(gateway: Gateway, page: httpx2.AsyncClient) -> None:
