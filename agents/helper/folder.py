@@ -34,6 +34,8 @@ from fedbus.bus.process.files import remove_half_written, replacing
 from fedbus.bus.process.systems import create_private_folder, locked_folder, make_private, sync_folder, when_free
 from fedbus.bus.schemas.values import Frozen, Sha256
 
+_DIGITS = 16
+"""Hexadecimal digits at the end of the name of a run's folder."""
 MAX_STORED_RUNS = 256
 """Most runs whose keys a folder holds. The key of a run that never finishes stays until it is deleted by hand."""
 IDENTITY = "identity.key"
@@ -208,7 +210,7 @@ class HelperFolder:
         """Return a run's own folder. ``event_id`` is that of ``started``."""
         identity = "\n".join((self.name, started.run, started.config_digest, event_id))
         digest = hashlib.sha256(identity.encode()).hexdigest()
-        return self.path / RUNS / f"{to_file_name(started.run)}.{digest[:16]}"
+        return self.path / RUNS / f"{to_file_name(started.run)}.{digest[:_DIGITS]}"
 
     def load(self, run_folder: Path) -> StoredRun | None:
         """Return a run's key and sums, or None if it has no key."""
@@ -254,7 +256,9 @@ class HelperFolder:
 
 def stored_runs(path: Path) -> dict[Path, str]:
     """Return the folders of the runs in a helper's folder, each with the name of its run."""
-    return {run_folder: from_file_name(run_folder.stem) for run_folder in sorted((path / RUNS).glob("*.*"))}
+    # The helper deletes these, so a name must end as those of ``folder_of`` do.
+    folders = sorted((path / RUNS).glob("*." + "[0-9a-f]" * _DIGITS))
+    return {run_folder: from_file_name(run_folder.stem) for run_folder in folders}
 
 
 def _has_other_files(path: Path) -> bool:

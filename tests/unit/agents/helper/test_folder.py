@@ -130,6 +130,12 @@ def test_the_key_is_deleted_before_the_journal(
     assert (sorted(left), place.exists()) == ([JOURNAL, LATEST_FILE], False)
 
 
+def test_other_files_beside_the_runs_are_not_taken_for_runs(folder: HelperFolder, place: Path) -> None:
+    (place.parent / "shop.v2").mkdir()
+    (place.parent / "notes.txt").touch()
+    assert list(module.stored_runs(folder.path)) == [place]
+
+
 def test_the_number_of_stored_runs_is_limited(
     folder: HelperFolder, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
