@@ -69,7 +69,7 @@ class Recording:
         """Write the files of ``fedbus report`` into a folder, and return their paths.
 
         Raises:
-            OutputTakenError: One of the files exists, and fedbus did not write it.
+            OutputTakenError: A foreign or an edited file is in the way.
         """
         saved = run_to_end(save_report(files.bus_of(self._recorded), self.name, Path(folder)))
         return list(saved.paths)

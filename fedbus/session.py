@@ -327,7 +327,7 @@ class Run:
         """Write the files of ``fedbus report`` into a folder, and return their paths.
 
         Raises:
-            OutputTakenError: One of the files exists, and fedbus did not write it.
+            OutputTakenError: A foreign or an edited file is in the way.
         """
         saved = await save_report(self._bus, self.name, Path(folder))
         return list(saved.paths)

@@ -67,7 +67,7 @@ class Simulation:
         """Write the files of ``fedbus report`` into a folder, and return their paths.
 
         Raises:
-            OutputTakenError: One of the files exists, and fedbus did not write it.
+            OutputTakenError: A foreign or an edited file is in the way.
         """
         return self.recording.save_report(folder)
 
