@@ -1,7 +1,8 @@
 """Recognise the columns of a site's table that need care in its summary: ids, free text, and censored measurements.
 
 A site keeps the values of these columns out of its summary, and out of training unless it allows them. The checks here
-are therefore stricter than those of `fedbus data prepare`, which only leave out useless columns.
+are therefore stricter than those of `fedbus data prepare`, which only leave out useless columns. Names, phone numbers
+and addresses count as ids; the package `personal` finds them.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ _FEWEST_MEASUREMENTS = 5
 """Fewest distinct numbers of a measurement. With fewer, as in 1, 2, 3 and `>3`, the column has categories."""
 _NUMBERS_PER_WORD = 10
 """Measurements have more than this many distinct numbers for each other word, such as `n.d.`."""
-ANY_WORD = Content("words", np.empty(0), Cells(["word"], np.zeros(1, np.int64)))
+ANY_WORD = Content("words", np.empty(0), Cells(["?"], np.zeros(1, np.int64)))
 """A dummy column of words, for judging a column by its name alone."""
 
 

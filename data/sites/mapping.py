@@ -22,12 +22,13 @@ from fedbus.bus.process.systems import shell_line
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.sites.column_kinds import is_id_column
+from fedbus.data.sites.column_kinds import has_plain_ids, id_kind
 from fedbus.data.sites.single_cells import is_named_id
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.spellings import folded, plain, plain_label
 from fedbus.data.tables.table import Table
+from fedbus.data.tables.useless_columns import ID
 from fedbus.data.wording import listed, quoted
 
 _RULE = re.compile(r"(?P<old>.*?[^<>:])=(?P<new>.*)")
@@ -219,7 +220,13 @@ def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str], *,
         new = changes.names.get(old, old)
         # `TEXT_COLUMN` is the name that marks free text, so a rule may neither give it nor take it away.
         renames_text = old != new and TEXT_COLUMN in (old.casefold(), new.casefold())
-        is_id = is_named_id(source.contents.table, old) if by_names else is_id_column(old, source.contents)
-        if new not in allowed and (renames_text or is_id):
-            message = f"--map names {old}, which this site regards as {'free text' if renames_text else 'an id'}"
+        if by_names:
+            kind = ID if is_named_id(source.contents.table, old) else ""
+        elif old == new:
+            # A rule may replace a person's name with a harmless word. The site judges the cells again afterwards.
+            kind = ID if has_plain_ids(old, source.contents) else ""
+        else:
+            kind = id_kind(old, source.contents)
+        if new not in allowed and (renames_text or kind):
+            message = f"--map names {old}, which this site regards as {'free text' if renames_text else kind}"
             raise PreparationError(message, hint=f"if a model may read it, add {shell_line(['--allow', old])}")

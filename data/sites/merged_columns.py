@@ -43,6 +43,7 @@ from fedbus.data.tables.useless_columns import CONSTANT, ID, MANY_ROWS, PERSON_C
 from fedbus.data.wording import Note, listed, quoted
 
 FREE_TEXT = "free text"
+ID_OR_PERSONAL = "an id or personal data"
 UNDESCRIBED = "no summary shows its values"
 _FIRST_DAY = -719_000
 _LAST_DAY = 2_932_800
@@ -75,7 +76,10 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], remarks: Rema
 def _why_left_out(name: str, columns: BySite, shown: BySite, sites: Sequence[str], conflict: Note) -> str:
     """Return why a column cannot be an input, or "". Report the sites that could change that."""
     withholding = [site for site, column in columns.items() if column.type in ("id", "text")]
-    reason = ID if any(column.type == "id" for column in columns.values()) else FREE_TEXT
+    has_ids = any(column.type == "id" for column in columns.values())
+    # A summary does not say why a column has the type of ids.
+    kind_of_ids = ID if has_id_name(name) else ID_OR_PERSONAL
+    reason = kind_of_ids if has_ids else FREE_TEXT
     # Row numbers look like measurements in a few rows, so only larger sites contradict.
     is_contradicted = any(column.count >= MANY_ROWS for column in shown.values())
     if withholding and is_contradicted and not has_id_name(name):
@@ -83,8 +87,8 @@ def _why_left_out(name: str, columns: BySite, shown: BySite, sites: Sequence[str
             f"{sites_that(withholding, 'takes', 'take')} {name} for {reason}, so it is left out; to use it, join "
             f"there with --allow {quoted(name)}"
         )
-    if reason == ID or _is_id_of_earlier_sites(name):
-        return ID
+    if has_ids or _is_id_of_earlier_sites(name):
+        return kind_of_ids
     if lacking := [site for site in sites if site not in columns]:
         disagreement = f"is missing at {listed(lacking)}"
     elif withholding:

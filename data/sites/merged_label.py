@@ -122,7 +122,7 @@ def _how_to_declare(columns: BySite, named: Sequence[str]) -> str:
     """Return the hint for a label of which the summaries name too few classes."""
     kind = guessed_type(columns)
     if kind in ("", "date", "text") or len(named) > MAX_CLASSES:
-        return "choose another --label; a site describes no ids. If noise hides the classes, name them with --classes"
+        return "choose another --label. If noise hides the classes, name them with --classes"
     pair = with_opposite(dict.fromkeys(named, 0))
     example: Sequence[str] = ("0", "1") if kind == "number" else ("no", "yes")
     if len(pair) == 2:

@@ -11,13 +11,14 @@ from collections.abc import Mapping, Sequence
 from statistics import median_low, mode
 from typing import Literal, NamedTuple
 
+from fedbus.bus.process.systems import shell_line
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.preparing.options import DEFAULT_TOKENS
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_types import with_common_type
-from fedbus.data.sites.merged_columns import FREE_TEXT, UNDESCRIBED, Input, merge_column, scaling_of
+from fedbus.data.sites.merged_columns import FREE_TEXT, ID_OR_PERSONAL, UNDESCRIBED, Input, merge_column, scaling_of
 from fedbus.data.sites.merged_label import (
     check_events,
     label_with_classes,
@@ -28,7 +29,7 @@ from fedbus.data.sites.merged_label import (
 )
 from fedbus.data.sites.noisy_merging import with_estimates
 from fedbus.data.sites.open_points import check_inputs
-from fedbus.data.sites.remarks import Remarks
+from fedbus.data.sites.remarks import Remarks, sites_that
 from fedbus.data.sites.summary import Summary
 from fedbus.data.sites.sums import BySite, SiteColumn, by_value
 from fedbus.data.tables.label import usual_label
@@ -79,6 +80,7 @@ def merge(summaries: Mapping[str, Summary], choice: LabelChoice, remarks: Remark
 
     hint = "name the column to predict with --label" if kind == "table" else "leave out --label"
     label = _find_column(columns, label, hint)
+    _refuse_withheld(label, columns[label])
     labelled_sites = list(columns[label])
     lacking = [site for site in sites if site not in columns[label]]
     if lacking:
@@ -103,6 +105,15 @@ def merge(summaries: Mapping[str, Summary], choice: LabelChoice, remarks: Remark
         return _table_schema(sites, inputs, left_out, predicted)
     why = "".join(f"; {column.name}: {column.reason}" for column in left_out[:_SHOWN_REASONS])
     raise PreparationError(f"the sites have no input column in common{why}", hint="use the same columns at all sites")
+
+
+def _refuse_withheld(label: str, columns: BySite) -> None:
+    """Raise PreparationError if all sites withhold the label."""
+    if all(column.type == "id" for column in columns.values()):
+        raise PreparationError(
+            f"{sites_that(list(columns), 'takes', 'take')} the label {label} for {ID_OR_PERSONAL}",
+            hint=f"choose another --label; if it is harmless, let the sites join with {shell_line(['--allow', label])}",
+        )
 
 
 def _sites_of_kind(summaries: Mapping[str, Summary], kind: str, conflict: Note) -> dict[str, Summary]:

@@ -20,7 +20,7 @@ import numpy as np
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME
 from fedbus.data.sites.magnitudes import Floats, magnitudes_of
-from fedbus.data.sites.single_cells import cells_of, is_named_id, numbers_of, words_of
+from fedbus.data.sites.single_cells import cells_of, numbers_of, words_of
 from fedbus.data.sites.summary import SHORT_YEARS, ColumnSummary, Summary, check_header, lacks_centuries
 from fedbus.data.tables.content import CellKind
 from fedbus.data.tables.marks import DASHES, NONE
@@ -30,7 +30,7 @@ from fedbus.data.tables.table import Cells, Table
 _WEIGHT_OF_WORDS = 3.0
 """A column of words gets so many times the budget of another column. A word must pass the threshold at a single site,
 whereas the histograms of numbers are added up over all sites."""
-_DECIDING_CELLS = 10
+DECIDING_CELLS = 10
 """Fewest cells that must agree to give a column a unit, or a type such as date. They must also be half of the filled
 cells. A column with fewer filled cells is reported as plain numbers."""
 
@@ -60,23 +60,22 @@ class _Column(NamedTuple):
         return _WEIGHT_OF_WORDS if self.kind == "words" else 1.0
 
 
-def noisy_summary(table: Table, notation: Notation, noise: Noise, allowed: Collection[str]) -> Summary:
-    """Summarise all rows. Columns that are named like ids get no counts, unless the site has `allowed` them.
+def noisy_summary(table: Table, notation: Notation, noise: Noise, withheld: Collection[str]) -> Summary:
+    """Summarise all rows. The `withheld` columns get no counts.
 
     Raises TableError if the header looks like a row of data, which must not leave the site.
     """
     check_header(table)
-    restricted = [name for name in table.columns if name not in allowed]
-    ids = [name for name in restricted if is_named_id(table, name)]
+    ids = [name for name in table.columns if name in withheld]
     columns = [_column(name, table, notation) for name in table.columns if name not in ids]
     # The number of rows weighs as much as a column.
     weights = 1 + sum(column.weight for column in columns)
     rows = _part_of(noise, 1 / weights).add(np.array([len(table)], np.float64))[0]
     described = [_described(column, notation, _part_of(noise, column.weight / weights)) for column in columns]
-    withheld = [ColumnSummary(name=name, type="id") for name in ids]
+    named = [ColumnSummary(name=name, type="id") for name in ids]
     # Exact summaries hide values with fewer than `min_count` rows. Here, the noise protects them instead.
     return Summary(
-        version=1, data="table", min_count=0, training_examples=max(0, round(rows)), columns=(*withheld, *described)
+        version=1, data="table", min_count=0, training_examples=max(0, round(rows)), columns=(*named, *described)
     )
 
 
@@ -90,12 +89,12 @@ def _column(name: str, table: Table, notation: Notation) -> _Column:
     """Choose a column's type and unit by majority. They are reported without noise, so one odd cell must not decide."""
     cells = cells_of(table, name)
     present = cells.without(NONE)
-    majority = max(_DECIDING_CELLS, present.filled / 2)
+    majority = max(DECIDING_CELLS, present.filled / 2)
 
     def fits(kind: CellKind) -> bool:
         return bool(np.count_nonzero(~np.isnan(numbers_of(kind, cells, notation))) >= majority)
 
-    if present.filled < _DECIDING_CELLS or fits("number"):
+    if present.filled < DECIDING_CELLS or fits("number"):
         return _Column(name, cells, "number", "")
     units = Counter[str]()
     for word, count in _word_counts(present).items():

@@ -56,13 +56,18 @@ _STREET_ENDING = _any_of(
     "straße str gasse weg allee platz damm ufer straat laan plein gracht kade dijk singel gatan vägen gränd gata gade "
     "vej veien vegen katu kuja utca út útja körút ulica cesta sokak sok sk caddesi cad"
 )
-_UNITS = _any_of("mg ml g kg mcg mm cm m km h min day days week weeks month months year years hour hours x")
+_UNITS = _any_of(
+    "mg ml g kg mcg mm cm m km h min day days week weeks month months year years hour hours x lane way wheel"
+)
+"""Words after a number that is no house number."""
+_ROUTES = _any_of("oral intra sub rectal nasal")
+"""In Romance languages, "via" also begins the route of a drug."""
 _STREET = re.compile(
     rf"""
       (?:^|,\ ){_HOUSE},?\ (?!{_UNITS}\b)(?:(?:{_WORD}|\d+(?:st|nd|rd|th))\ ){{1,4}}{_STREET_LAST}\b
         (?=\.?$|\.?,|.*\d|\.?\ [nsew]{{1,2}}\b|\.?(?:\ {_WORD}){{1,2}}$)                # 12 Example Road
     | (?:^|,\ ){_HOUSE},?\ (?:bis\ )?{_AFTER_NUMBER}\b\.?\ {_WORD}                      # 12 rue Exemple
-    | (?:^|,\ )(?:{_STREET_FIRST}[.\ ]|via\ |c/)\ ?(?:{_WORD},?\ ?){{1,5}}(?<![^\W\d_])
+    | (?:^|,\ )(?:{_STREET_FIRST}[.\ ]|via\ (?!{_ROUTES})|c/)\ ?(?:{_WORD},?\ ?){{1,5}}(?<![^\W\d_])
         (?:°\ ?)?{_HOUSE}\b(?!\ ?{_UNITS}\b)                                                     # Via Esempio 12
     | [^\W\d_][\ -]?{_STREET_ENDING}\.?,?\ ?(?:n[or][.:]?\ ?)?{_HOUSE}\b                # Musterstraße 12
     | ^(?:flat|apt|apartment|suite)\.?\ {_HOUSE},\ .*[^\W\d_]{{3}}
@@ -74,7 +79,9 @@ _STREET = re.compile(
     """,
     re.VERBOSE,
 )
-_ANY_STREET = re.compile(rf"\w\ {_STREET_LAST}\b|\b(?:{_STREET_FIRST}|via)\b\.?\ \w|\w[\ -]?{_STREET_ENDING}\b")
+_ANY_ROUTES = _any_of("oral intra sub rectal nasal")
+"""In Romance languages, "via" also begins the route of a drug."""
+_STREET = re.compile(rf"\w\ {_STREET_LAST}\b|\b(?:{_STREET_FIRST}|via)\b\.?\ \w|\w[\ -]?{_STREET_ENDING}\b")
 _NUMBER_BESIDE_WORD = re.compile(r"[^\W\d_]{3}\W{1,3}\d|\d[a-z]?\W{1,3}[^\W\d_]{3}")
 _AMOUNT = re.compile(rf"\d ?{_UNITS}\b")
 _LONGEST_CELL = 200

@@ -43,7 +43,7 @@ _THINGS = word_set(
 _MEASURES = word_set(
     "time timestamp ts date datetime epoch created updated at amount sum total price cost value revenue sales income "
     "gross profit assets budget cap volume gdp gnp pop population count bytes size code snomed ndc ean gtin upc "
-    "isbn barcode"
+    "isbn barcode fips geoid tract"
 )
 """What often has as many digits as a phone number."""
 
@@ -62,10 +62,7 @@ class Topic(Enum):
 def topics_of(header: str) -> set[Topic]:
     """Return the topics of a header. `V3` has none, and `contact` has two."""
     text = " ".join(words_in(re.sub(r"\d+", " ", words_of(header))))
-    words = {*text.split()}
-    for name in _NAMES:
-        # As in `ptname` and `Patientenname`.
-        words |= {part for word in words if word.endswith(name) for part in (word.removesuffix(name), name) if part}
+    words = {part for word in text.split() for part in _parts_of(word)}
     others = words - _NAMES
     is_of_person = others <= _PERSONS | _PARTS
     # The last word says what a column has: `referring_doctor` has doctors, and `doctor_grade` has not.
@@ -79,3 +76,11 @@ def topics_of(header: str) -> set[Topic]:
         Topic.MEASURE: bool(words & _MEASURES),
     }
     return {topic for topic, is_found in found.items() if is_found}
+
+
+def _parts_of(word: str) -> tuple[str, ...]:
+    """Divide a word such as `ptname` or `Patientenname`."""
+    for name in _NAMES:
+        if word.endswith(name) and word.removesuffix(name) in _PERSONS | _THINGS:
+            return word.removesuffix(name), name
+    return (word,)

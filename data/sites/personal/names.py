@@ -30,6 +30,8 @@ _LOWER_CASE_WORD = re.compile(r"\b[a-z]{2,}\b")
 _WORDS_OF_SENTENCE = 3
 """Words in lower case that make a cell a sentence, in which capitals mark a name. "Charles Bonnet syndrome" has one."""
 _CAPITALISED = re.compile(r"(?:\b[A-ZÀ-Þ][\w'’-]*\.? ?){2,}")
+_TWO_LETTERS = re.compile(r"[^\W\d_]{2}|[^\x00-\u024f]")
+"""Numbers and codes such as E11 are no reason to read the lists."""
 _SPECIES = re.compile(r"[A-Z]\. ?[a-z]+")
 _HYPHENATED = re.compile(r"[^\W_]+(?:-[^\W_]+)+")
 _JOINED_WORDS = re.compile(r"(?<=[a-z]{3})(?=[A-Z][a-z]{2})")
@@ -48,7 +50,7 @@ class Likeness(IntEnum):
     NONE = 0
     """It has an ordinary word that is no name, as in "Parkinson Disease", or no word at all."""
     SHAPE = 1
-    """No list has its words, or it is a known place."""
+    """It has no known family name, or it is a known place."""
     WEAK = 2
     """It is a name that has another meaning too, such as "Brown", or one family name beside unknown words."""
     LIKELY = 3
@@ -68,7 +70,7 @@ class Name(NamedTuple):
 @lru_cache(maxsize=1 << 14)
 def as_name(cell: str) -> Name:
     """Return the part of a cell that looks most like a name."""
-    if len(cell) > _LONGEST_CELL or cell.lower() in _ANSWERS:
+    if len(cell) > _LONGEST_CELL or cell.lower() in _ANSWERS or not _TWO_LETTERS.search(cell):
         return Name(Likeness.NONE)
     parts = _BETWEEN_PARTS.split(cell)
     if len(_LOWER_CASE_WORD.findall(cell)) >= _WORDS_OF_SENTENCE:
@@ -77,7 +79,9 @@ def as_name(cell: str) -> Name:
     if best.likeness == Likeness.SURE:
         return best
     # Anything less counts only if it is the whole cell.
-    return Name(Likeness.NONE) if any(map(str.isdigit, cell)) else _judged(cell)
+    if any(map(str.isdigit, cell)):
+        return Name(Likeness.NONE)
+    return best if len(parts) == 1 else _judged(cell)
 
 
 def _judged(part: str) -> Name:
@@ -89,7 +93,9 @@ def _judged(part: str) -> Name:
         return Name(Likeness.NONE)
     lists = vocabulary()
     if any(word in lists.ordinary and not _is_listed(word) for word in words):
-        return Name(Likeness.NONE)
+        # Beside a given name, an ordinary word may be a rare family name.
+        may_be_name = len(words) == 2 and words[-1 if "," in part else 0] in lists.given
+        return Name(Likeness.SHAPE, words, is_full=True) if may_be_name else Name(Likeness.NONE)
     is_full = len(all_words) > 1
     if is_full and _is_place(all_words, part):
         return Name(Likeness.SHAPE, words, is_full)
@@ -130,8 +136,8 @@ def _has_both_names(part: str, words: tuple[str, ...]) -> bool:
     first, *others = dict.fromkeys(words)
     if first in lists.given and not lists.family.isdisjoint(others):
         return True
-    # Without a comma, "East Asia" would be a name.
-    may_lead = first in lists.family and ("," in part or first not in lists.ordinary)
+    # Without a comma or the caret of HL7, "East Asia" would be a name.
+    may_lead = first in lists.family and ("," in part or "^" in part or first not in lists.ordinary)
     return may_lead and not lists.given.isdisjoint(others)
 
 

@@ -14,7 +14,8 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.data.sites.single_cells import Declared, ReadColumn, is_named_id, read_column
+from fedbus.bus.process.systems import shell_line
+from fedbus.data.sites.single_cells import Declared, ReadColumn, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.days import have_short_year
 from fedbus.data.tables.notation import find_notation
@@ -29,6 +30,7 @@ from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fixed_formats import read_formats
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.own_schema import write_own_schema
+from fedbus.tools.sites.private.withheld import withheld_under_budget
 from fedbus.tools.sites.questions.asking import answers_in_schema, open_questions
 from fedbus.tools.sites.questions.column import AskedColumn
 from fedbus.tools.sites.table_fit import check_width, with_columns
@@ -57,6 +59,7 @@ def read_divided(setup: SiteSetup, run: SiteRun, formula: Formula, seed: int) ->
     assert schema is not None
     version = _digest_of_files(setup)
     with opened_data(setup) as (source, _):
+        _check_allowed(source, schema, setup)
         # ``separate`` has the rows of the held-out table, or is empty.
         rows, *separate = [Rows(formula, _columns(table, schema, setup)) for table in tables_of(source)]
         # Keep the site's own headers and notation of numbers and dates, so that the exported model can read its files.
@@ -77,19 +80,23 @@ def _digest_of_files(setup: SiteSetup) -> str:
     return " ".join(digests)
 
 
+def _check_allowed(source: SiteSource, schema: TableSchema, setup: SiteSetup) -> None:
+    """Raise SiteProblemError if the schema has a column that the site withholds."""
+    withheld = {folded(name): kind for name, kind in withheld_under_budget(source, setup).items()}
+    for name in (column.name for column in (*schema.columns, schema.label)):
+        if kind := withheld.get(folded(name)):
+            message = f"the run needs the column {quoted(name)}, but this site regards it as {kind}"
+            hint = f"if it is harmless, add {shell_line(['--allow', name])}"
+            raise SiteProblemError("missing_column", message, hint=hint, column=name)
+
+
 def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterator[AskedColumn]:
-    """Yield the inputs and the label. Raise SiteProblemError if the header lacks one, or shows that it has ids."""
+    """Yield the inputs and the label. Raise SiteProblemError if the header lacks one."""
     columns = (*schema.columns, schema.label)
-    id_columns = {folded(name) for name in table.columns if is_named_id(table, name)}
-    withheld = id_columns - set(map(folded, setup.allowed))
     table = with_columns(table, [column.name for column in columns], setup)
     # The fixed format has settled it.
     notation = find_notation(table, ())
     for column in columns:
-        name = column.name
-        if folded(name) in withheld:
-            message = f"the run needs the column {quoted(name)}, but this site regards it as an id"
-            raise SiteProblemError("missing_column", message, hint="if it is harmless, add --allow", column=name)
         check_width(table, column)
         read = read_column(column, table, notation)
         if isinstance(column, DateColumn) and not column.last:
@@ -112,6 +119,7 @@ def invalid_values(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
             tables = tables_of(source)
             found = [sentence for table in tables for sentence in table.notes]
             if schema:
+                _check_allowed(source, schema, setup)
                 columns = [*_read_columns(tables[0], schema, setup)]
                 found += [_invalid_in_words(column.declared, column.read) for column in columns]
                 found += [sentence for column in columns for sentence in _questions(column)]

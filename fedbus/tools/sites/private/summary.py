@@ -20,10 +20,13 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
+from fedbus.data.sites.summary import Summary
+from fedbus.data.sites.withheld import withheld_in_words
 from fedbus.tools.sites.budget import BUDGET, Account, RowBudget
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.private.reading import tables_of
+from fedbus.tools.sites.private.withheld import withheld_under_budget
 from fedbus.tools.sites.study_book import SUMMARY
 from fedbus.tools.sites.summaries import summary_json
 
@@ -40,6 +43,11 @@ class _Draft(BaseModel):
     def key(self) -> str:
         """The name of the summary's account in the ledger, which exists once it is paid."""
         return hashlib.sha256(self.content).hexdigest()
+
+    @property
+    def withheld(self) -> set[str]:
+        """The columns of which the summary has only the name."""
+        return {column.name for column in Summary.model_validate_json(self.content).columns if column.type == "id"}
 
 
 def _drafts(budget: RowBudget) -> list[_Draft]:
@@ -58,19 +66,24 @@ def private_summary(setup: SiteSetup, budget: RowBudget) -> bytes:
     """Return the summary that the site would send. Raise SiteProblemError if the noise cannot protect its data."""
     cost = SUMMARY_SHARE * cost_of(budget.epsilon)
     drafts = _drafts(budget)
-    with opened_data(replace(setup, budget=budget)) as (source, _):
+    setup = replace(setup, budget=budget)
+    with opened_data(setup) as (source, note):
         table = tables_of(source)[0]
         notation = source.contents.notation
         # This raises an error for a column of ``--allow`` that does not exist.
         for name in setup.allowed:
             table.column(name, "--allow")
         budget.rows = len(table)
+        withheld = withheld_under_budget(source, setup)
+        if withheld:
+            note(withheld_in_words(withheld))
         # The summary also depends on the values that ``--map`` replaces, and the columns that ``--allow`` releases.
         layout = json.dumps([sorted(table.columns), sorted(setup.mapping), sorted(setup.allowed)])
-        # Reuse a draft for the same columns. An unpaid one is outdated if ``--epsilon`` has changed since.
+        # Reuse a draft for the same columns. An unpaid one is outdated by another ``--epsilon``, or other ids.
         for draft in drafts:
             is_paid = draft.key in budget.ledger.accounts
-            if draft.layout == layout and (is_paid or draft.cost == cost):
+            is_current = draft.cost == cost and draft.withheld == {*withheld}
+            if draft.layout == layout and (is_paid or is_current):
                 return draft.content
         number = len(drafts) + 1
         noise = Noise(
@@ -80,7 +93,7 @@ def private_summary(setup: SiteSetup, budget: RowBudget) -> bytes:
             # 1/2, 1/6, 1/12 and so on of it, which never add up to more than 1.
             delta=WORDS_DELTA / (number * (number + 1)),
         )
-        summary = noisy_summary(table, notation, noise, setup.allowed)
+        summary = noisy_summary(table, notation, noise, withheld)
     draft = _Draft(layout=layout, content=summary_json(summary, setup), cost=cost, rows=summary.training_examples)
     create_private_folder(budget.folder / BUDGET)
     write_atomically(budget.folder / BUDGET / f"summary-{draft.key}.json", draft.model_dump_json().encode())
