@@ -79,9 +79,7 @@ _STREET = re.compile(
     """,
     re.VERBOSE,
 )
-_ANY_ROUTES = _any_of("oral intra sub rectal nasal")
-"""In Romance languages, "via" also begins the route of a drug."""
-_STREET = re.compile(rf"\w\ {_STREET_LAST}\b|\b(?:{_STREET_FIRST}|via)\b\.?\ \w|\w[\ -]?{_STREET_ENDING}\b")
+_ANY_STREET = re.compile(rf"\w\ {_STREET_LAST}\b|\b(?:{_STREET_FIRST}|via)\b\.?\ \w|\w[\ -]?{_STREET_ENDING}\b")
 _NUMBER_BESIDE_WORD = re.compile(r"[^\W\d_]{3}\W{1,3}\d|\d[a-z]?\W{1,3}[^\W\d_]{3}")
 _AMOUNT = re.compile(rf"\d ?{_UNITS}\b")
 _LONGEST_CELL = 200

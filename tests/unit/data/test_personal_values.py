@@ -95,7 +95,7 @@ def test_personal_cells_need_no_header(expected: Personal, cells: str) -> None:
     ("header", "cells"),
     [
         ("pt_name", "Zzyxa Qwerton;Blorp Vantik"),
-        ("pt_name", "Ada Example;Sample, Ben"),
+        ("pt_name", "Ada Example;Placeholder, Ben"),
         ("Nachname", "Mustermann;Beispielfrau"),
         ("Patientenname", "Mustermann;Beispielfrau"),
         ("prénom", "Rose;Pierre"),
