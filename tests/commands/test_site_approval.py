@@ -38,7 +38,7 @@ async def test_nothing_leaves_before_an_approval_or_after_a_small_change(shell: 
     rows[:150].to_csv(shell.folder / "bern.csv", index=False)
     bern, lyon = await asyncio.gather(federation.join("bern", *MAP, asks=True), federation.join("lyon"))
     assert "with --no-ask" in lyon.said
-    assert "bern awaits the site's approval" in await shell.run("site", "schema", "--label", "ill")
+    assert re.search(r"at bern;.* fedbus site approve @summary", await shell.run("site", "schema", "--label", "ill"))
 
     await begin(shell, "summary", "bern", *FIT)
     await begin(shell, "quick", "all", *FIT, "--quorum", "0.5", "--deadline", "0.01")

@@ -25,7 +25,6 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.interface import Objects
-from fedbus.data.dataset import DatasetManifest
 from fedbus.data.sites.summary import Summary
 from fedbus.data.wording import listed
 from fedbus.statistics.fits.formula import Formula
@@ -165,13 +164,6 @@ class SiteBudgets:
                 f"A site with {roughly(usual)} rows may do as well by itself. Fewer columns need less noise.",
                 is_warning=True,
             )
-
-    def advice(self, dataset: DatasetManifest) -> Iterator[str]:
-        """Yield what to check in a schema that was merged from summaries with noise."""
-        yield (
-            f"noise hides rare values at {listed(self._budgets)}: check the classes (--classes names them), and add "
-            "missing categories to the file"
-        )
 
 
 async def within_budgets(

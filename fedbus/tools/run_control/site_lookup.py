@@ -67,9 +67,13 @@ async def site_states(bus: Bus | SiteDirectory) -> list[SiteState]:
 def awaited_approvals(states: Sequence[SiteState]) -> Iterator[str]:
     """Yield which sites wait for their operators' approval, and what these have to type."""
     valid = [state for state in states if state.state != "revoked"]
-    if sites := listed([state.site for state in valid if state.withheld == "undecided"], _SHOWN_SITES):
+    for_summary = [state.site for state in valid if state.withheld == "undecided"]
+    for_runs = [state.site for state in valid if state.undecided]
+    if for_summary:
+        sites = listed(for_summary, _SHOWN_SITES)
         yield f"the summary awaits approval at {sites}; the command there: fedbus site approve @summary"
-    if sites := listed([state.site for state in valid if state.undecided], _SHOWN_SITES):
+    if for_runs:
+        sites = listed(for_runs, _SHOWN_SITES)
         yield f"runs await approval at {sites}; the commands there: fedbus site studies, and fedbus site approve NAME"
 
 

@@ -23,23 +23,22 @@ from fedbus.data.wording import listed, number_of, one_line, quoted, some_of
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.token_options import for_researchers
-from fedbus.tools.run_control.site_lookup import invited_names, site_states
+from fedbus.tools.run_control.site_lookup import awaited_approvals, invited_names, site_states
 
 _SCHEMAS = Output("schema")
 if TYPE_CHECKING:
     from fedbus.data.dataset import DatasetManifest
-    from fedbus.tools.run_control.site_budgets import SiteBudgets
 
 _SHOWN_REMARKS = 50
 _SHOWN_NAMES = 20
 
 
 class _Offers(NamedTuple):
-    """The summaries by site, the sites that have sent none, and the privacy budgets if any site has one."""
+    """The summaries by site, the sites that have sent none, and those that have a privacy budget."""
 
     summaries: dict[str, bytes]
     silent: Sequence[str] = ()
-    budgets: SiteBudgets | None = None
+    with_budget: Sequence[str] = ()
 
 
 @for_researchers
@@ -120,9 +119,11 @@ async def schema(
     lines = [f"{heading}: {dataset.form}", _label_in_words(dataset), *remarks]
     if dataset.table and not event:
         lines.append("--model additive predicts; --model linear gives coefficients with intervals and p-values")
-    if offers.budgets:
-        # Sites with a privacy budget add noise to all that they send, so the output ends with advice on that.
-        lines += offers.budgets.advice(dataset)
+    if offers.with_budget:
+        lines.append(
+            f"noise hides rare values at {listed(offers.with_budget)}: check the classes (--classes names them), and "
+            "add missing categories to the file"
+        )
     if files:
         start = f'fedbus.simulate(sites={{"NAME": "FILE", ...}}, like="{out.as_posix()}") in Python'
     else:
@@ -133,8 +134,6 @@ async def schema(
 
 async def _offers_of_sites(sites: list[str] | None) -> _Offers:
     """Fetch the summaries of these sites, or of all. Print which of them withhold their newest one."""
-    from fedbus.tools.run_control.site_budgets import SiteBudgets
-
     async with reached("cli") as bus:
         states = [state for state in await site_states(bus) if state.state != "revoked"]
         if sites:
@@ -143,9 +142,9 @@ async def _offers_of_sites(sites: list[str] | None) -> _Offers:
         # An earlier summary still counts while a newer one is withheld, unless the site has declined.
         offering = [state for state in states if state.withheld != "declined"]
         summaries = {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
-        budgets = await SiteBudgets.of(states, bus.objects) if any(state.budget for state in states) else None
     _print_withheld(states)
-    return _Offers(summaries, [state.site for state in states if state.site not in summaries], budgets)
+    silent = [state.site for state in states if state.site not in summaries]
+    return _Offers(summaries, silent, [state.site for state in states if state.budget])
 
 
 def _offers_in(files: Sequence[Path]) -> _Offers:
@@ -171,8 +170,10 @@ def _print(lines: Sequence[str]) -> None:
 
 def _print_withheld(states: list[SiteState]) -> None:
     for state in states:
-        if state.withheld:
+        if state.withheld and state.withheld != "undecided":
             typer.echo(f"the newest summary of {state.site} {WITHHELD[state.withheld]}")
+    for line in awaited_approvals(states):
+        typer.echo(line)
 
 
 def _left_out_lines(written: dict[str, Any]) -> list[str]:
