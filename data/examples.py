@@ -16,6 +16,7 @@ from fedbus.data.dataset import DatasetManifest, ExampleEntry, ExampleFormat, Sk
 from fedbus.data.errors import PreparationError
 from fedbus.data.findings import Finding
 from fedbus.data.image_format import ImageFormat, as_size
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import CategoryColumn, Scaling, TableSchema, YesNoColumn
@@ -45,6 +46,7 @@ class Examples:
         table: schema of the table that the vectors were made from.
         vocabulary: number of different token ids in texts to classify. 0 for windows of text and everything else.
         origin: the rows that the examples were made from, if the source is a table.
+        persons: whose each example is. Only a site sets this.
     """
 
     values: NDArray[Any]
@@ -57,6 +59,7 @@ class Examples:
     vocabulary: int = 0
 
     origin: Origin | None = field(default=None, compare=False, repr=False)
+    persons: Persons = field(default=EACH_ROW, compare=False, repr=False)
 
     def __len__(self) -> int:
         return len(self.entries)
@@ -71,7 +74,8 @@ class Examples:
         chosen = list(indices)
         entries = [self.entries[index] for index in chosen]
         origin = self.origin.at(chosen) if self.origin else None
-        return replace(self, values=self.values[chosen], entries=entries, skipped=(), origin=origin)
+        persons = self.persons[np.array(chosen, np.int64)] if self.persons.recur else EACH_ROW
+        return replace(self, values=self.values[chosen], entries=entries, skipped=(), origin=origin, persons=persons)
 
     def divided(self, parts: Iterable[Iterable[int]]) -> list[Examples]:
         """Return the examples at the indices of each part. The first part lists the skipped rows."""

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -11,6 +13,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.wording import number_of
 
+Indices = NDArray[np.int64]
 Selection = NDArray[Any] | slice
 """Some rows: a mask, their indices, or a slice."""
 UNKNOWN = -1
@@ -30,7 +33,7 @@ class Persons:
         most_rows: the most rows that one person may have.
     """
 
-    indices: NDArray[np.int64] | None = None
+    indices: Indices | None = None
     column: str = ""
     most_rows: int = 1
 
@@ -61,7 +64,7 @@ class Persons:
         """Return the number of all persons, given that of all rows."""
         return rows if self.indices is None else self._count_of(self.indices)
 
-    def counts(self, codes: NDArray[np.integer[Any]], length: int = 0) -> NDArray[np.int64]:
+    def counts(self, codes: NDArray[np.integer[Any]], length: int = 0) -> Indices:
         """Return the number of persons with each code, as `np.bincount` does for rows. Each row has a code from 0.
 
         A person can have several codes, so these counts must not be added up.
@@ -76,11 +79,54 @@ class Persons:
         unknown_rows = np.bincount(codes[~is_known], minlength=length)
         return np.maximum(known, np.ceil(unknown_rows / self.most_rows).astype(np.int64))
 
-    def _count_of(self, indices: NDArray[np.int64]) -> int:
+    def end_of_group(self, start: int, minimum: int) -> int:
+        """Return where the rows from `start` have `minimum` persons. If they never do, that is beyond the last row."""
+        if self.indices is None:
+            return start + minimum
+        indices, unknown_rows = self._for_groups
+        limit = len(indices) + 1
+        if len(unknown_rows):
+            deciding = int(unknown_rows.searchsorted(start)) + (minimum - 1) * self.most_rows
+            limit = int(unknown_rows[deciding]) + 1 if deciding < len(unknown_rows) else limit
+        seen = {UNKNOWN}
+        end = start
+        while end < limit and (lacking := minimum + 1 - len(seen)):
+            seen.update(indices[end : end + lacking])
+            end += lacking
+        return min(end, limit)
+
+    def owners(self) -> Indices:
+        """Return `indices` for sums by person. The rows without an id go to as few further persons as possible."""
+        assert self.indices is not None
+        is_unknown = self.indices == UNKNOWN
+        if not is_unknown.any():
+            return self.indices
+        further = self.indices.max() + 1 + (is_unknown.cumsum() - 1) // self.most_rows
+        return np.where(is_unknown, further, self.indices)
+
+    def spread_over(self, rows: int) -> Persons:
+        """Return as many persons for so many new rows, of which nobody knows whose each one is."""
+        if self.indices is None:
+            return self
+        most_rows = math.ceil(max(1, rows) / max(1, self._count_of(self.indices)))
+        return Persons(np.full(rows, UNKNOWN), self.column, most_rows)
+
+    @cached_property
+    def _for_groups(self) -> tuple[list[int], Indices]:
+        assert self.indices is not None
+        return self.indices.tolist(), np.flatnonzero(self.indices == UNKNOWN)
+
+    def _count_of(self, indices: Indices) -> int:
         rows_of_each = np.bincount(indices - UNKNOWN, minlength=1)
-        unknown_rows = rows_of_each[0]
+        unknown_rows = int(rows_of_each[0])
         return max(int(np.count_nonzero(rows_of_each[1:])), math.ceil(unknown_rows / self.most_rows))
 
 
 EACH_ROW = Persons()
 """The persons of data in which nobody is known to have several rows."""
+
+
+def joined_persons(parts: Sequence[Persons]) -> Persons:
+    """Return the persons of several parts of the same data, one part after the other."""
+    indices = [part.indices for part in parts if part.indices is not None]
+    return replace(parts[0], indices=np.concatenate(indices)) if indices else EACH_ROW

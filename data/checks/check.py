@@ -21,6 +21,7 @@ from fedbus.data.checks.repeated_persons import find_repeated_persons
 from fedbus.data.checks.survey import MIN_PAIRS, Column, Survey, chance_margin
 from fedbus.data.examples import Examples
 from fedbus.data.findings import MAX_FINDINGS, Finding
+from fedbus.data.person_counts import Persons
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.splits import ROW
 from fedbus.data.tables.content import Contents
@@ -60,7 +61,7 @@ def check_examples(
     return _most_serious(survey, ranked, note, has_schema=has_schema)
 
 
-def check_site_table(parts: Sequence[Examples], contents: Contents, note: Note) -> tuple[Finding, ...]:
+def check_site_table(parts: Sequence[Examples], contents: Contents, known: Persons, note: Note) -> tuple[Finding, ...]:
     """Return the findings of `check_examples` for rows that a site has encoded with a schema.
 
     Codes and repeated persons falsify estimates. So they are sought in a table of any size, each column with a code
@@ -68,6 +69,7 @@ def check_site_table(parts: Sequence[Examples], contents: Contents, note: Note) 
 
     Args:
         contents: the site's whole table, also with the columns of `--without`.
+        known: the persons of its rows.
     """
     survey = Survey(parts, SourceOptions(gaps="fill"))
     persons = None
@@ -75,7 +77,7 @@ def check_site_table(parts: Sequence[Examples], contents: Contents, note: Note) 
     if _can_be_checked(parts):
         persons = person_column(survey)
         findings = _most_serious(survey, _find_faults(survey, persons, are_files=False), note, has_schema=True)
-    return *findings, *find_repeated_persons(survey, persons, contents), *find_codes_by_column(survey)
+    return *findings, *find_repeated_persons(survey, known, persons, contents), *find_codes_by_column(survey)
 
 
 def _can_be_checked(parts: Sequence[Examples]) -> bool:

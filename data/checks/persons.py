@@ -61,9 +61,10 @@ _PATIENT = (
 )
 """Those whom a table is about. A user, a donor or a case may be somebody or something else."""
 _PATIENT_NUMBER = re.compile(
-    rf"(\w+ )*{_PATIENT} ?({_NUMBER}|identifier|uu?id|guid|ref|hash|pseudonym|(first |last |full |sur)?name)"
-    rf"|(id|numero|nom) ?(d[eu] )?{_PATIENT}|(medical record|nhs|chi|social security) {_NUMBER}|mrn|ssn|pseudonym"
+    rf"(\w+ )*{_PATIENT} ?({_NUMBER}|identifier|uu?id|guid|ref|hash|pseudonym)"
+    rf"|(id|numero) ?(d[eu] )?{_PATIENT}|(medical record|nhs|chi|social security) {_NUMBER}|mrn|ssn|pseudonym"
 )
+_PATIENT_NAME = re.compile(rf"{_PATIENT}[sn]? ?(full ?)?name|(name( of)?|nom( du)?|nombre( del)?) {_PATIENT}")
 _KEY = re.compile(r"id|record id")
 """Names of a table's own key. Other ids, such as `ward_id`, recur although the persons do not."""
 _POSSIBLE_PERSON = re.compile(
@@ -76,6 +77,7 @@ class Naming(Enum):
 
     NUMBER = auto()  # patient_id
     PERSON = auto()  # patient
+    NAME = auto()  # patient_name
     KEY = auto()  # id
     POSSIBLE = auto()  # user_id
     NONE = auto()  # ward_id
@@ -88,19 +90,17 @@ def naming_of(name: str) -> Naming:
         return Naming.NUMBER
     if re.fullmatch(_PATIENT, words):
         return Naming.PERSON
+    if _PATIENT_NAME.fullmatch(words):
+        return Naming.NAME
     if _KEY.fullmatch(words):
         return Naming.KEY
-    return Naming.POSSIBLE if has_person_name(name) or _POSSIBLE_PERSON.fullmatch(words) else Naming.NONE
+    is_possible = _has_usual_name(name) or has_person_number_name(name) or _POSSIBLE_PERSON.fullmatch(words)
+    return Naming.POSSIBLE if is_possible else Naming.NONE
 
 
 def has_person_number_name(name: str) -> bool:
     """Return whether a column is called like the number of a person."""
     return _PERSON_NUMBER.fullmatch(words_of(name)) is not None
-
-
-def has_person_name(name: str) -> bool:
-    """Return whether a column is called like a person, or like the number of one."""
-    return _has_usual_name(name) or has_person_number_name(name)
 
 
 def _has_usual_name(name: str) -> bool:

@@ -16,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.examples import Examples
+from fedbus.data.person_counts import joined_persons
 from fedbus.data.sites.content_keys import Keys, value_keys
 from fedbus.data.sites.split_rule import Split
 
@@ -55,7 +56,8 @@ def _exchanged(part: Examples, leaving: NDArray[np.bool], other: Examples, arriv
     staying = part.at(np.flatnonzero(~leaving).tolist())
     arrived = other.at(np.flatnonzero(arriving).tolist())
     values = np.concatenate([staying.values, arrived.values])
-    return replace(staying, values=values, entries=[*staying.entries, *arrived.entries])
+    persons = joined_persons([staying.persons, arrived.persons])
+    return replace(staying, values=values, entries=[*staying.entries, *arrived.entries], persons=persons)
 
 
 def _parsed(text: str) -> Keys:

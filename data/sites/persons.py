@@ -1,7 +1,8 @@
 """Find the column of a site's data that names persons, and the person of each row.
 
 A header only proposes a column. Its cells must look like ids, and the other columns must not contradict it: rows of
-both sexes under one `user_id` show the nurse who has entered them. Withheld columns count like all others.
+both sexes under one `user_id` show the nurse who has entered them. Withheld columns count like all others. Without
+an id, recurring full names, e-mail addresses or phone numbers tell the persons apart.
 
 Limits: it misses persons under an unknown header unless their sex and age show them, and those with unrelated ids.
 """
@@ -10,17 +11,21 @@ from __future__ import annotations
 
 import math
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from functools import cached_property
+from functools import cached_property, partial, reduce
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.checks.persons import MIN_GROUPS, Naming, naming_of
+from fedbus.data.checks.repeated_persons import has_many_repeats
 from fedbus.data.checks.survey import words_of
 from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
+from fedbus.data.sites.personal.columns import Personal, kind_of_content
 from fedbus.data.tables.column_arrays import object_column
+from fedbus.data.tables.content import Content
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.spellings import plain_label
 from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
@@ -29,17 +34,38 @@ Codes = NDArray[np.int64]
 """An index of each row's value, or -1 for a missing one."""
 _SEX = re.compile(r"(\w+ )?(sex|gender|male|female|geschlecht|sexe|sexo|sesso)")
 _BIRTH = re.compile(r"(\w+ )?(age|alter|edad|dob|born|birth ?(date|day|year)|(date|year) of birth|geburtsdatum)")
+_AGE = re.compile(r"age( (in )?years)?|alter|edad")
+_OF_OTHERS = re.compile(
+    r"\b(dr|gp|by|ward|unit|site|staff|agent|lab)\b|doctor|physician|surgeon|nurse|clinic|provider|therapist|consultant|"
+    r"attending|referr|investigator|examiner|interviewer|rater|reader|operator|manager|teacher|officer|hospital|"
+    r"cent(re|er)|practice|office|department|pharmac|insur|company|arzt|m[eé]d[ei]c(in|o)"
+)
+"""Headers of the names and numbers of those who treat or serve the persons."""
 _HOUSEHOLD = re.compile(r"(household|hh|family|fam|litter)( ?(id|no|nr|num|number))?")
 _CENTRE = re.compile(r"(cent(re|er)|site|hospital|clinic|study|trial|cohort|school)( ?(id|no|nr|num|number|code))?")
 _PERSON_WITH_NUMBER = re.compile(r"(pat(ient)?|pt|p|sub(j|ject)?|s|participant|person|user|speaker|writer) ?\d.*")
 _ID_PARTS = re.compile(r"\d+|[^\W\d_]+")
+_PLAIN_NUMBER = re.compile(r"-?\d+([.,]\d+)?")
 _INITIALS = re.compile(r"([A-Z]\.?){1,3}")
 _FEWEST_NUMBERS = 3
 """One or two numbers under a header such as `patient` are more likely patients and controls."""
 _MOST_KINDS = 4
 """So many numbers under such a header may still be kinds of patients, if their rows have both sexes."""
+_FEWEST_SURE = {
+    Naming.NUMBER: _FEWEST_NUMBERS,
+    Naming.NAME: _FEWEST_NUMBERS,
+    Naming.KEY: _FEWEST_NUMBERS,
+    Naming.PERSON: _MOST_KINDS + 1,
+}
+"""From so many ids, a column names persons whatever the other columns say."""
 _MIXED_SHARE = 0.25
 """Share of the groups with both sexes from which they are no persons. A few are mistakes."""
+_LONGEST_STUDY = 20
+"""Years by which the ages in most persons' rows differ at most."""
+_ADULT_AGES = (15, 120)
+"""The ages of adults in years. Those of children and animals can be in days or months."""
+_MANY = 20
+"""Fewest agreeing rows, or groups of them, that are no chance."""
 _LEAST_FILLED = 0.25
 """A column that is filled in fewer rows names only some of the persons, such as donors."""
 _LONG_NUMBER = 7
@@ -47,7 +73,6 @@ _LONG_NUMBER = 7
 _MOST_RESPELT = 50_000
 """Comparing the spellings of more ids would take long, and so many persons are far from any minimum."""
 _PEEKED_ROWS = 2_000
-"""Rows that rule out most columns with unknown headers."""
 _FEWEST_AGES = 5
 """Fewest different ages by which a column shows persons. With fewer, it may have the strata of an experiment."""
 
@@ -63,13 +88,17 @@ class _Column(NamedTuple):
 def find_persons(tables: Sequence[Table]) -> Persons:
     """Return the persons of the rows of these tables, one table after the other."""
     rows = _Rows(tables)
-    for namings in ((Naming.NUMBER, Naming.PERSON), (Naming.KEY, Naming.POSSIBLE), (Naming.NONE,)):
-        found = [column for naming in namings for column in rows.of_persons(naming)]
-        if found:
-            # A column of visits has more values than that of their patients. A better header decides, also if its
-            # values do not recur.
-            consistent = [column for column in found if not rows.mix_sexes(column.codes)]
-            return _persons_of(min(consistent or found, key=lambda column: column.codes.max()))
+    # The number of a patient decides, also if it does not recur. An `id` may number the visits.
+    if column := rows.best_of(Naming.NUMBER, Naming.PERSON):
+        return _persons_of(column)
+    searches = (
+        partial(rows.best_of, Naming.NAME, Naming.KEY, Naming.POSSIBLE),
+        rows.with_personal_values,
+        partial(rows.best_of, Naming.NONE),
+    )
+    for search in searches:
+        if (column := search()) and (persons := _persons_of(column)).recur:
+            return persons
     return EACH_ROW
 
 
@@ -105,22 +134,65 @@ class _Rows:
         self._names = [name for name, cells in first.columns.items() if cells.shape == (len(first),)]
         self._tables = [first, *(table.naming(self._names) for table in others)]
         self._columns: dict[str, _Column] = {}
+        self._matching: dict[re.Pattern[str], list[str]] = {}
 
-    def of_persons(self, naming: Naming) -> Iterator[_Column]:
-        """Yield the columns that have such a header and name persons, with the index of each row's person."""
+    def best_of(self, *namings: Naming) -> _Column | None:
+        """Return the column of persons among those with such headers, with the index of each row's person."""
+        found = [column for naming in namings for column in self._of_persons(naming)]
+        if len(found) > 1:
+            found = [column for column in found if not self._are_mixed(column.codes)] or found
+        # A column of visits has more values than that of their patients.
+        return min(found, key=_distinct, default=None)
+
+    def with_personal_values(self) -> _Column | None:
+        """Return a column whose full names, e-mail addresses or phone numbers recur as those of patients do."""
+        by_kind = defaultdict[Personal | None, list[_Column]](list)
         for name in self._names:
-            if naming_of(name) is not naming or (naming is Naming.NONE and not self._may_show_persons(name)):
-                continue
-            column = self._column(name)
-            if not len(column.values) or _has_fractions(column):
-                continue
-            persons = column._replace(codes=self._in_their_groups(self._filled_down(_respelt(column))))
-            if self._are_persons(naming, column, persons.codes):
-                yield persons
+            is_of_others = _OF_OTHERS.search(words_of(name))
+            if not is_of_others and (kind := kind_of_content(name, self._peeked.content(name))):
+                by_kind[kind].append(self._with_persons(self._column(name)))
+        if len(parts := by_kind[Personal.NAME_PARTS]) > 1:
+            whole_names = reduce(_paired, (part.codes for part in parts))
+            by_kind[Personal.FULL_NAMES].append(parts[0]._replace(codes=whole_names))
+        for kind in (Personal.FULL_NAMES, Personal.EMAILS, Personal.PHONES):
+            # Patients outnumber their doctors.
+            column = max(by_kind[kind], key=_distinct, default=None)
+            if column and not self._are_mixed(column.codes):
+                return column if _recur_beyond_namesakes(column.codes) else None
+        return None
 
-    def mix_sexes(self, codes: Codes) -> bool:
-        """Return whether rows with one code often differ in their sex."""
-        return bool(self._sexes) and all(_mixed_share(codes, sex.codes) >= _MIXED_SHARE for sex in self._sexes)
+    def content(self, name: str) -> Content:
+        """Return a column of the first table as words, or as numbers if it has that type."""
+        cells = self._tables[0].cells(name)
+        if isinstance(cells, Cells):
+            return Content("words", np.empty(0), cells)
+        return Content("number" if cells.dtype.kind in "iuf" else "date", cells)
+
+    def may_share_age(self, name: str) -> bool:
+        """Return whether the values of a column recur, and their rows agree in age."""
+        column = self._column(name)
+        recur = _distinct(column) < np.count_nonzero(column.codes != UNKNOWN)
+        return recur and not _has_fractions(column) and _agree_in(column.codes, self._called(_BIRTH))
+
+    def _of_persons(self, naming: Naming) -> Iterator[_Column]:
+        names = [name for name in self._names if naming_of(name) is naming]
+        if naming is Naming.NONE:
+            names = [*filter(self._peeked.may_share_age, names)] if self._headers(_BIRTH) else []
+        for name in names:
+            column = self._column(name)
+            if len(column.values) and (naming is Naming.NUMBER or not _has_fractions(column)):
+                column = self._with_persons(column)
+                if self._are_persons(naming, column):
+                    yield column
+
+    def _with_persons(self, column: _Column) -> _Column:
+        return column._replace(codes=self._in_their_groups(self._filled_down(_respelt(column))))
+
+    def _are_mixed(self, codes: Codes) -> bool:
+        """Return whether rows with one code often differ in their sex, or by decades in their age."""
+        if self._sexes and all(_mixed_share(codes, sex.codes) >= _MIXED_SHARE for sex in self._sexes):
+            return True
+        return any(_span_decades(codes, ages) for ages in self._called(_AGE))
 
     @cached_property
     def _sexes(self) -> list[_Column]:
@@ -130,48 +202,45 @@ class _Rows:
     def _births(self) -> list[_Column]:
         return [column for column in self._called(_BIRTH) if len(column.values) >= _FEWEST_AGES]
 
-    def _called(self, header: re.Pattern[str]) -> list[_Column]:
-        return [self._column(name) for name in self._names if header.fullmatch(words_of(name))]
+    @cached_property
+    def _peeked(self) -> _Rows:
+        """The first rows, which rule out most columns with unknown headers."""
+        table = self._tables[0]
+        if len(table) <= _PEEKED_ROWS:
+            return _Rows([table])
+        return _Rows([Table(table.source, {name: table.columns[name][:_PEEKED_ROWS] for name in self._names})])
+
+    def _headers(self, pattern: re.Pattern[str]) -> list[str]:
+        if pattern not in self._matching:
+            self._matching[pattern] = [name for name in self._names if pattern.fullmatch(words_of(name))]
+        return self._matching[pattern]
+
+    def _called(self, pattern: re.Pattern[str]) -> list[_Column]:
+        return [*map(self._column, self._headers(pattern))]
 
     def _column(self, name: str) -> _Column:
         if name not in self._columns:
             self._columns[name] = _joined(name, self._tables)
         return self._columns[name]
 
-    def _are_persons(self, naming: Naming, column: _Column, codes: Codes) -> bool:
-        if naming is Naming.NONE:
-            return self._share_sex_and_age(codes)
-        if not _look_like_ids(column, is_called_number=naming is Naming.NUMBER):
-            return self._share_sex_and_age(codes)
-        fewest_sure = {Naming.NUMBER: _FEWEST_NUMBERS, Naming.KEY: _FEWEST_NUMBERS, Naming.PERSON: _MOST_KINDS + 1}
-        return len(column.values) >= fewest_sure.get(naming, math.inf) or not self.mix_sexes(codes)
+    def _are_persons(self, naming: Naming, column: _Column) -> bool:
+        is_announced = naming in (Naming.NUMBER, Naming.NAME)
+        if naming is Naming.NONE or not _look_like_ids(column, is_announced=is_announced):
+            return self._share_sex_and_age(column)
+        is_sure = len(column.values) >= _FEWEST_SURE.get(naming, math.inf)
+        return is_sure or not self._are_mixed(column.codes)
 
-    def _may_show_persons(self, name: str) -> bool:
-        """Return whether the first rows allow that a column with an unknown header has persons."""
-        return self._peeked is not None and self._peeked.agree_in_sex(name)
-
-    @cached_property
-    def _peeked(self) -> _Rows | None:
-        """The first rows, if the table has columns of sex and age."""
-        headers = [*map(words_of, self._names)]
-        if not (any(map(_SEX.fullmatch, headers)) and any(map(_BIRTH.fullmatch, headers))):
-            return None
-        table = self._tables[0]
-        return _Rows([Table(table.source, {name: table.columns[name][:_PEEKED_ROWS] for name in self._names})])
-
-    def agree_in_sex(self, name: str) -> bool:
-        """Return whether the rows with one value of a column have one sex."""
-        return any(not _mixed_share(self._column(name).codes, sex.codes) for sex in self._sexes)
-
-    def _share_sex_and_age(self, codes: Codes) -> bool:
-        """Return whether the rows of each code agree in sex and in age, and too many do for that to be chance."""
-        filled = codes[codes != UNKNOWN]
-        further_rows = len(filled) - len(np.unique(filled))
-        if further_rows < max(2 * MIN_GROUPS, _LEAST_FILLED * len(codes)):
+    def _share_sex_and_age(self, column: _Column) -> bool:
+        """Return whether the rows of each value agree in age and sex, and too many do for that to be chance."""
+        codes = column.codes
+        further_rows = np.count_nonzero(codes != UNKNOWN) - _distinct(column)
+        if further_rows < max(_MANY, _LEAST_FILLED * len(codes)) or not _agree_in(codes, self._births):
             return False
-        return all(
-            any(not _mixed_share(codes, trait.codes) for trait in traits) for traits in (self._sexes, self._births)
-        )
+        if self._sexes:
+            return _agree_in(codes, self._sexes)
+        # Any function of the age agrees with it. But it has no more values, and exact ages hardly recur by chance.
+        are_finer = all(_distinct(column) > _distinct(ages) or _has_fractions(ages) for ages in self._births)
+        return are_finer and _distinct(column) >= _MANY
 
     def _in_their_groups(self, codes: Codes) -> Codes:
         """Tell persons apart whose numbers begin again in each household, or in each centre."""
@@ -179,9 +248,9 @@ class _Rows:
             return codes
         for household in self._called(_HOUSEHOLD):
             codes = _paired(codes, household.codes)
-        # A patient may visit several centres, so only the sexes can show that the numbers begin again.
+        # A patient may visit several centres, so only sex and age can show that the numbers begin again.
         for centre in self._called(_CENTRE):
-            if self.mix_sexes(codes) and not self.mix_sexes(paired := _paired(codes, centre.codes)):
+            if self._are_mixed(codes) and not self._are_mixed(paired := _paired(codes, centre.codes)):
                 return paired
         return codes
 
@@ -193,8 +262,7 @@ class _Rows:
             return codes
         filled_down = codes[np.maximum.accumulate(np.where(is_filled, np.arange(len(codes)), 0))]
         traits = [*self._sexes, *self._births]
-        is_confirmed = any(not _mixed_share(filled_down, trait.codes) for trait in traits)
-        return filled_down if is_confirmed or not traits else codes
+        return filled_down if _agree_in(filled_down, traits) or not traits else codes
 
 
 def _joined(name: str, tables: Sequence[Table]) -> _Column:
@@ -202,8 +270,9 @@ def _joined(name: str, tables: Sequence[Table]) -> _Column:
     import pandas
 
     parts = [table.cells(name) if name in table.columns else np.full(len(table), np.nan) for table in tables]
-    if all(isinstance(part, np.ndarray) and part.dtype.kind in "iuf" for part in parts):
-        codes, numbers = pandas.factorize(np.concatenate(parts))
+    arrays = [part for part in parts if isinstance(part, np.ndarray) and part.dtype.kind in "iuf"]
+    if len(arrays) == len(parts):
+        codes, numbers = pandas.factorize(np.concatenate(arrays))
         return _Column(name, numbers, codes)
     first, *others = ((part if isinstance(part, Cells) else distinct_cells(part)).without(NONE) for part in parts)
     if not others:
@@ -216,11 +285,30 @@ def _joined(name: str, tables: Sequence[Table]) -> _Column:
     return _Column(name, [*index], np.concatenate(joined))
 
 
+def _distinct(column: _Column) -> int:
+    return int(column.codes.max(initial=UNKNOWN)) + 1
+
+
+def _recur_beyond_namesakes(codes: Codes) -> bool:
+    rows = np.bincount(codes[codes != UNKNOWN])
+    return has_many_repeats(int(rows.sum()), len(rows)) or bool(rows.max(initial=0) >= MIN_GROUPS)
+
+
+def _numbers_in(values: Sequence[Any] | NDArray[Any]) -> NDArray[np.float64]:
+    """Return cells as numbers, or only NaN unless all are plain ones."""
+    if isinstance(values, np.ndarray):
+        return values.astype(np.float64)
+    if all(_PLAIN_NUMBER.fullmatch(str(value)) for value in values):
+        return np.array([float(str(value).replace(",", ".")) for value in values])
+    return np.full(len(values), np.nan)
+
+
 def _has_fractions(column: _Column) -> bool:
-    return isinstance(column.values, np.ndarray) and bool((column.values > np.floor(column.values)).any())
+    numbers = _numbers_in(column.values[:_PEEKED_ROWS])
+    return bool((numbers > np.floor(numbers)).any())
 
 
-def _look_like_ids(column: _Column, *, is_called_number: bool) -> bool:
+def _look_like_ids(column: _Column, *, is_announced: bool) -> bool:
     """Return whether the cells can tell persons apart, unlike "yes" and "no", or "inpatient" and "outpatient"."""
     # Words under `subject` are the subjects of courses or of letters.
     if len(column.values) >= MIN_GROUPS and words_of(column.name) != "subject":
@@ -230,10 +318,10 @@ def _look_like_ids(column: _Column, *, is_called_number: bool) -> bool:
         return False
     if all(cell.lstrip("-").isdigit() for cell in cells):
         are_codes = {*cells} <= {"-1", "0", "1", "2"} and len(cells) < _FEWEST_NUMBERS
-        return not are_codes or (is_called_number and "0" not in cells)
+        return not are_codes or (is_announced and "0" not in cells)
     if all(any(map(str.isdigit, cell)) for cell in cells):
         return True
-    if is_called_number:
+    if is_announced:
         return len(cells) >= _FEWEST_NUMBERS
     return len(cells) > _MOST_KINDS and all(map(_INITIALS.fullmatch, cells))
 
@@ -261,6 +349,26 @@ def _paired(codes: Codes, others: Codes) -> Codes:
     paired = np.full(len(codes), UNKNOWN)
     paired[is_known] = np.unique(pairs[is_known], return_inverse=True)[1]
     return paired
+
+
+def _agree_in(codes: Codes, traits: Sequence[_Column]) -> bool:
+    return any(not _mixed_share(codes, trait.codes) for trait in traits)
+
+
+def _span_decades(codes: Codes, ages: _Column) -> bool:
+    """Return whether most codes with several rows have adults whose ages differ by more than `_LONGEST_STUDY`."""
+    youngest, oldest = _ADULT_AGES
+    numbers = _numbers_in(ages.values)
+    if not (numbers <= oldest).all():
+        return False
+    is_filled = (codes != UNKNOWN) & (ages.codes != UNKNOWN)
+    codes = codes[is_filled]
+    years = numbers[ages.codes[is_filled]]
+    rows = np.bincount(codes)
+    lowest = np.full(len(rows), np.inf)
+    np.minimum.at(lowest, codes, years)
+    is_far = (years > lowest[codes] + _LONGEST_STUDY) & (lowest[codes] >= youngest)
+    return bool(2 * len(np.unique(codes[is_far])) > np.count_nonzero(rows > 1))
 
 
 def _mixed_share(codes: Codes, traits: Codes) -> float:

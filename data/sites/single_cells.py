@@ -62,12 +62,15 @@ class ReadColumn:
 
     def texts(self, rows: NDArray[np.int64]) -> Counter[str]:
         """Count the cells of some rows that are not empty, as the file has them."""
+        return Counter(self.each_text(rows))
+
+    def each_text(self, rows: NDArray[np.int64]) -> list[str]:
+        """Return the cell of each of these rows."""
         if not isinstance(self.source, Cells):
-            return Counter(as_text(cell) or "" for cell in self.source[rows].tolist())
-        counts = Counter[str]()
-        for code, count in Counter(self.source.codes[rows].tolist()).items():
-            counts[as_text(self.source.values[code]) or ""] += count
-        return counts
+            return [as_text(cell) or "" for cell in self.source[rows].tolist()]
+        codes = self.source.codes[rows].tolist()
+        texts = {code: as_text(self.source.values[code]) or "" for code in {*codes}}
+        return [*map(texts.__getitem__, codes)]
 
     def rejecting(self, is_wrong: Mask) -> ReadColumn:
         """Return the column with further invalid values. `is_wrong` has the shape of `values`."""

@@ -13,7 +13,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.image_sources import ImageSource
-from fedbus.data.person_counts import Persons
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
 from fedbus.data.sites.persons import find_persons, table_of_users
 from fedbus.data.sites.split import Rows, divide_texts, shuffled_positions, sides_by_content, sides_by_position
@@ -139,6 +139,14 @@ class Division:
             return [*divide_texts(data, self.split)] if held_out is None else [data, held_out]
         parts = [_at(data, rows) for rows in self.rows() if len(rows)]
         return parts if held_out is None else [*parts, held_out]
+
+    def persons(self) -> list[Persons]:
+        """Return the persons of each of the `parts`."""
+        source = self.source
+        if isinstance(source.data, Mapping):
+            return [EACH_ROW for _ in self.parts()]
+        persons = [source.persons[rows] for rows in self.rows() if len(rows)]
+        return persons if source.held_out is None else [*persons, source.persons[len(source.data) :]]
 
     def fingerprint(self) -> int:
         """Return a number that changes with the examples, but not with their order or their notation."""

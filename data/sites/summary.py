@@ -5,8 +5,11 @@ A rare value is not named, and counts and sums are adjusted so that subtracting 
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Annotated, Any, Literal
 
 import numpy as np
@@ -14,10 +17,12 @@ from numpy.typing import NDArray
 from pydantic import FailFast, Field
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, ClassName, Frozen
+from fedbus.data.checks.survey import numbered
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.images.image_sources import ImageSource
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import as_measurements, is_free_text, is_id_column
 from fedbus.data.sites.source import SiteSource
@@ -50,7 +55,7 @@ _MAX_BLANKS_IN_NAME = 4
 _FEWEST_HIDDEN = 3
 """Fewest unknown numbers in a sum. The sum and the sum of squares would determine one or two."""
 _FEWEST_TO_GUESS = 2
-"""Fewest rows with the same value for which that value counts as guessable. Among unique values, none stands out."""
+"""Fewest persons with the same value for which that value counts as guessable. Among unique values, none stands out."""
 Count = Annotated[int, Field(ge=0, le=10**12)]
 NoisyCount = Annotated[int, Field(ge=-(10**12), le=10**12)]
 Sum = Annotated[float, Field(ge=-1e90, le=1e90)]
@@ -97,11 +102,31 @@ class Summary(Frozen):
     data: Literal["table", "images", "running text", "prepared table"]
     min_count: Count
     training_examples: Count = 0
+    # True if the training examples are those of fewer than `min_count` persons, some of whom have several.
+    has_few_persons: bool = False
     image: ImageFormat | None = None
     # How the table writes numbers and dates: its decimal mark, and whether the day comes before the month.
     decimal: Decimal = "."
     day_first: bool = False
     columns: Annotated[tuple[ColumnSummary, ...], FailFast()] = ()
+
+
+@dataclass(frozen=True)
+class _Tally:
+    """The `rows` of each distinct value. If persons recur, `codes` has the index of the value in each of their rows."""
+
+    rows: NDArray[np.int64]
+    codes: NDArray[np.int64] = field(default_factory=lambda: np.arange(0))
+    persons: Persons = EACH_ROW
+
+    @cached_property
+    def counts(self) -> NDArray[np.int64]:
+        """The persons with each value."""
+        return self.persons.counts(self.codes, len(self.rows)) if self.persons.recur else self.rows
+
+    def among(self, is_chosen: NDArray[np.bool]) -> int:
+        """Return the number of persons who have any of the chosen values."""
+        return self.persons.count(is_chosen[self.codes]) if self.persons.recur else int(self.rows[is_chosen].sum())
 
 
 def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ()) -> Summary:
@@ -116,14 +141,19 @@ def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ())
     # The empty `Split` says that no earlier run has determined which rows are held out.
     division = source.divided(Split())
     rows, _held_out_rows = division.rows()
+    persons = source.persons[rows]
     if isinstance(data, Table):
-        fields = _table_fields(source.contents, rows, min_count, allowed)
+        fields = _table_fields(source.contents, rows, persons, min_count, allowed)
     else:
-        fields = _example_fields(data, rows, min_count)
+        fields = _example_fields(data, rows, persons, min_count)
+    if persons.recur and persons.total(len(rows)) < min_count:
+        fields["has_few_persons"] = True
     return Summary(version=1, min_count=min_count, training_examples=len(rows), **fields)
 
 
-def _table_fields(contents: Contents, rows: Rows, min_count: int, allowed: Collection[str]) -> dict[str, Any]:
+def _table_fields(
+    contents: Contents, rows: Rows, persons: Persons, min_count: int, allowed: Collection[str]
+) -> dict[str, Any]:
     """Return the fields of a table's `Summary`. A column of ids gets only its name and type, unless it is `allowed`."""
     check_header(contents.table)
     columns = []
@@ -131,15 +161,17 @@ def _table_fields(contents: Contents, rows: Rows, min_count: int, allowed: Colle
         if is_id_column(name, contents) and name not in allowed:
             columns.append(ColumnSummary(name=name, type="id"))
         else:
-            columns.append(_column(contents, name, rows, min_count, is_allowed=name in allowed))
+            columns.append(_column(contents, name, rows, persons, min_count, is_allowed=name in allowed))
     return {"data": "table", "columns": tuple(columns), **contents.notation._asdict()}
 
 
-def _example_fields(data: list[ImageSource] | Examples, rows: Rows, min_count: int) -> dict[str, Any]:
+def _example_fields(data: list[ImageSource] | Examples, rows: Rows, persons: Persons, min_count: int) -> dict[str, Any]:
     """Describe image files, or examples that are prepared already."""
     entries = data if isinstance(data, list) else data.entries
-    counts = Counter(filter(None, (entries[row].label for row in rows.tolist())))
-    label = ColumnSummary(name="label", type="words", count=counts.total(), frequent=_frequent(counts, min_count))
+    labels = [entries[row].label for row in rows.tolist()]
+    codes, classes = numbered([label for label in labels if label])
+    tally = _Tally(np.bincount(codes), codes, persons[np.array([*map(bool, labels)], bool)])
+    label = ColumnSummary(name="label", type="words", count=len(codes), frequent=_frequent(classes, tally, min_count))
     if isinstance(data, list):
         # Imported here, because only sites with photos install Pillow.
         from fedbus.data.images.choosing_format import oblong_format, photo_format
@@ -188,18 +220,20 @@ def _looks_like_cell(name: str, table: Table, *, are_numbered: bool) -> bool:
     return is_sentence and has_sentences(cells)
 
 
-def _column(contents: Contents, name: str, rows: Rows, min_count: int, *, is_allowed: bool) -> ColumnSummary:
+def _column(
+    contents: Contents, name: str, rows: Rows, persons: Persons, min_count: int, *, is_allowed: bool
+) -> ColumnSummary:
     """Describe these rows of a column. Its type follows from all rows."""
     content = as_measurements(name, contents)
     # At a tiny site, long categories hardly recur, and look like free text until the operator allows them.
     is_text = is_free_text(name, content) and not (is_allowed and content.distinct <= FEW_VALUES)
     # This is [rows, numbers in a cell], because a cell can be an array.
     numbers = _as_numbers(content)[rows].astype(np.float64).reshape(len(rows), -1)
-    is_read = ~np.isnan(numbers).all(axis=1)
+    is_read = np.asarray(~np.isnan(numbers).all(axis=1))
     count = int(np.count_nonzero(is_read))
-    missing = len(rows) - count - _shown_invalid_values(content, rows[~is_read], min_count)
+    missing = len(rows) - count - _shown_invalid_values(content, rows[~is_read], persons[~is_read], min_count)
     fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=missing)
-    if count < min_count:
+    if persons.count(is_read) < min_count:
         return ColumnSummary(**fields)
     if is_text:
         texts = contents.table.at(rows).texts(name, option="")
@@ -208,12 +242,12 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int, *, is_all
     # A rare value may occur only in held-out rows. A linear fit uses those too, so the summary must not deny it.
     held_out_values = 0
     if is_listed:
-        words = _count_words(contents.table.cells(name), content, rows, numbers)
-        held_out_values = max(0, content.distinct - len(words))
-        fields["frequent"] = _frequent(words, min_count, held_out_values)
+        words, tally = _count_words(contents.table.cells(name), content, rows, numbers, persons)
+        held_out_values = max(0, content.distinct - len({*words}))
+        fields["frequent"] = _frequent(words, tally, min_count, held_out_values)
     if content.kind != "words":
         fields["sums"] = tuple(
-            _sums(position, min_count, held_out_values, are_listed=is_listed) for position in numbers.T
+            _sums(position, persons, min_count, held_out_values, are_listed=is_listed) for position in numbers.T
         )
     if content.unit:
         fields["unit"] = content.unit
@@ -227,12 +261,13 @@ def lacks_centuries(cells: Cells) -> bool:
     return 2 * int(np.count_nonzero(have_short_year(cells))) > cells.filled
 
 
-def _shown_invalid_values(content: Content, unread_rows: Rows, min_count: int) -> int:
+def _shown_invalid_values(content: Content, unread_rows: Rows, persons: Persons, min_count: int) -> int:
     """Return how many of these rows have a filled cell, or 1 if they are rare."""
     if not content.unreadable or content.cells is None:
         return 0
-    invalid = int(np.count_nonzero(content.cells.codes[unread_rows] >= 0))
-    return invalid if invalid >= min_count else min(invalid, 1)
+    is_invalid = content.cells.codes[unread_rows] >= 0
+    invalid = int(np.count_nonzero(is_invalid))
+    return invalid if persons.count(is_invalid) >= min_count else min(invalid, 1)
 
 
 def _as_numbers(content: Content) -> NDArray[Any]:
@@ -262,8 +297,8 @@ def _may_be_categories(name: str, content: Content) -> bool:
 
 
 def _count_words(
-    cells: Cells | NDArray[Any], content: Content, rows: Rows, numbers: NDArray[np.float64]
-) -> Counter[str]:
+    cells: Cells | NDArray[Any], content: Content, rows: Rows, numbers: NDArray[np.float64], persons: Persons
+) -> tuple[list[str], _Tally]:
     """Count the values of these rows. Cells with equal `numbers` are one value, spelt as in its first row."""
     import pandas
 
@@ -272,64 +307,86 @@ def _count_words(
     counts = np.bincount(indices + 1)[1:]
     first_indices = np.searchsorted(np.maximum.accumulate(indices), np.arange(len(values)))
     by_value = np.argsort(values)
-    words = Counter[str]()
-    for row, count in zip(rows[first_indices[by_value]], counts[by_value].tolist(), strict=True):
+    words = []
+    for row in rows[first_indices[by_value]]:
         cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else as_typed(cells[row : row + 1]).item()
         word = as_text(cell) or ""
-        if content.kind != "words":
-            word = plain_label(word)
-        words[word] += count
-    return words
+        words.append(word if content.kind == "words" else plain_label(word))
+    if not persons.recur:
+        return words, _Tally(counts[by_value])
+    is_filled = indices >= 0
+    return words, _Tally(counts[by_value], np.argsort(by_value)[indices[is_filled]], persons[is_filled])
 
 
-def _frequent(counts: Counter[str], min_count: int, held_out_values: int = 0) -> dict[str, int]:
-    """Return the counts of the frequent values, with the largest count lowered by `_padding`.
+def _frequent(words: Sequence[str], tally: _Tally, min_count: int, held_out_values: int = 0) -> dict[str, int]:
+    """Return the rows of the frequent values, with the largest count lowered by `_padding`.
 
     They are sorted by name, so that their order tells nothing about single rows.
     """
+    rows = Counter[str]()
+    persons = Counter[str]()
+    for word, rows_of_word, persons_of_word in zip(words, tally.rows.tolist(), tally.counts.tolist(), strict=True):
+        rows[word] += rows_of_word
+        persons[word] += persons_of_word
     frequent = {}
-    for word, count in counts.most_common(MAX_CLASSES):
-        if count >= min_count and 0 < len(word) <= MAX_CLASS_NAME:
+    for word, count in rows.most_common(MAX_CLASSES):
+        if persons[word] >= min_count and 0 < len(word) <= MAX_CLASS_NAME:
             frequent[word] = count
     if frequent:
         most_frequent = next(iter(frequent))
-        rare = counts.total() - sum(frequent.values())
-        frequent[most_frequent] -= _padding(rare, min_count, held_out_values)
+        is_rare = np.array([word not in frequent for word in words], bool)
+        frequent[most_frequent] -= _padding(tally, is_rare, min_count, held_out_values)
     return dict(sorted(frequent.items()))
 
 
-def _padding(rare: int, min_count: int, held_out_values: int) -> int:
-    """Return by how much to lower the count of the most frequent value, if `rare` cells have rare values.
+def _padding(tally: _Tally, is_rare: NDArray[np.bool], min_count: int, held_out_values: int) -> int:
+    """Return by how many rows to lower the count of the most frequent value.
 
-    Reporting "no" 143 times for 144 cells would reveal a single "yes". With the lower count, `min_count` cells are
-    unaccounted for, and nobody can tell how many of them are rare. `held_out_values` are the values that only held-out
-    rows have. They are rare too, unless the site hides nothing.
+    Reporting "no" 143 times for 144 cells would reveal a single "yes". With the lower count, the cells of `min_count`
+    usual persons are unaccounted for, and nobody can tell how many of them are rare. `held_out_values` are the values
+    that only held-out rows have. They are rare too, unless the site hides nothing.
     """
+    rare = tally.among(is_rare)
     hides_values = rare > 0 or (held_out_values > 0 and min_count > 1)
-    return max(0, min_count - rare) if hides_values else 0
+    if rare >= min_count or not hides_values:
+        return 0
+    if not tally.persons.recur:
+        return min_count - rare
+    usual_rows = math.ceil(tally.rows.sum() / tally.persons.total(len(tally.codes)))
+    lacking_rows = max(min_count * usual_rows - tally.rows[is_rare].sum(), min_count - rare)
+    return int(min(lacking_rows, tally.rows[~is_rare].max()))
 
 
-def _sums(numbers: NDArray[np.float64], min_count: int, held_out_values: int, *, are_listed: bool) -> Sums:
-    """Add up numbers, or return empty sums if they would reveal single rows.
+def _sums(
+    numbers: NDArray[np.float64], persons: Persons, min_count: int, held_out_values: int, *, are_listed: bool
+) -> Sums:
+    """Add up numbers, or return empty sums if they would reveal single persons.
 
-    The coordinator could subtract the values that it knows from the sums, and so find the remaining ones. If those are
-    fewer than `min_count`, they are left out. `are_listed` says whether the summary lists the frequent values.
+    The coordinator could subtract the values that it knows from the sums, and so find the remaining ones. If fewer than
+    `min_count` persons have those, they are left out. `are_listed` says whether the summary lists the frequent values.
     """
-    values, counts = np.unique(numbers[~np.isnan(numbers)], return_counts=True)
-    # The coordinator knows the listed values, which are those with at least `min_count` rows. Without a list, it can
+    is_filled = ~np.isnan(numbers)
+    filled = numbers[is_filled]
+    values, counts = np.unique(filled, return_counts=True)
+    tally = _Tally(counts)
+    # Counting the persons of a measurement is slow, and needless if its rows are too many for a few of them.
+    has_many_persons = len(filled) - counts.max(initial=0) >= min_count * persons.most_rows
+    if persons.recur and (are_listed or not has_many_persons):
+        tally = _Tally(counts, values.searchsorted(filled), persons[is_filled])
+    # The coordinator knows the listed values, which are those of at least `min_count` persons. Without a list, it can
     # guess the most frequent value, unless all values are unique.
-    fewest_known = min_count if are_listed else counts.max(initial=_FEWEST_TO_GUESS)
-    is_known = counts >= fewest_known
-    rare = int(counts[~is_known].sum())
-    if rare < min_count:
+    fewest_known = min_count if are_listed else tally.counts.max(initial=_FEWEST_TO_GUESS)
+    is_known = tally.counts >= fewest_known
+    if tally.among(~is_known) < min_count:
+        if tally.among(is_known) < min_count:
+            return Sums()
         # Sum only the known values. Lower the largest count as `_frequent` does, or `summed` would give away how many
         # rare cells there are.
         values = values[is_known]
         counts = counts[is_known]
-        if len(counts):
-            counts[counts.argmax()] -= _padding(rare, min_count, held_out_values)
-    elif 0 < counts.sum() - counts.max() < min(_FEWEST_HIDDEN, min_count):
-        # All but one or two numbers are equal, and the two sums would determine these exceptions.
+        counts[counts.argmax()] -= _padding(tally, ~is_known, min_count, held_out_values)
+    elif 0 < tally.among(values != values[counts.argmax()]) < min(_FEWEST_HIDDEN, min_count):
+        # All but one or two persons have the same number, and the two sums would determine these exceptions.
         return Sums()
     if counts.sum() < min_count:
         return Sums()

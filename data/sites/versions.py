@@ -1,4 +1,4 @@
-"""Count the rows in which two versions of a site's data differ.
+"""Count the rows and the persons in which two versions of a site's data differ.
 
 A site sends only sums over its rows. But if it sent sums over two nearly equal versions of its data, their difference
 would reveal the changed rows. To notice that, it keeps the key of each row of every version from which it has sent
@@ -9,10 +9,12 @@ results.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Mapping, Sequence
 
 import numpy as np
 
+from fedbus.data.person_counts import Persons
 from fedbus.data.sites.content_keys import Keys, exact_row_keys, paired_keys, row_keys, text_keys
 from fedbus.data.sites.source import SitePart, SiteSource, label_keys
 from fedbus.data.sites.split_rule import Split
@@ -72,6 +74,40 @@ def differing_rows(before: Keys | int, now: Keys | int) -> int:
     removed = -surplus[surplus < 0].sum()
     # An edited row appears as one added and one removed, and must count only once.
     return int(max(added, removed))
+
+
+def person_keys(keys: Keys | int, persons: Persons) -> Keys | int:
+    """Return a key for each person, from those of their rows. It does not depend on their id, nor on any order."""
+    if not persons.recur:
+        return keys
+    if isinstance(keys, int):
+        return persons.total(keys)
+    assert persons.indices is not None
+    # The rows without an id count as one person. The sums wrap around.
+    _, owners = np.unique(persons.indices, return_inverse=True)
+    sums = np.zeros(owners.max(initial=-1) + 1, np.uint64)
+    np.add.at(sums, owners, keys)
+    return sums
+
+
+def differing_persons(before: Keys | int, of_persons: Keys | int | None, now: Keys | int, persons: Persons) -> int:
+    """Return the fewest persons whose rows differ between two versions.
+
+    Args:
+        before, now: the keys of the rows. Those of today are in the order of `persons`.
+        of_persons: the `person_keys` of the earlier version, or None if it is not known to have had recurring persons.
+    """
+    rows = differing_rows(before, now)
+    if not rows or (of_persons is None and not persons.recur):
+        return rows
+    with_new_rows = 0
+    if not (isinstance(before, int) or isinstance(now, int)):
+        with_new_rows = persons.count(~np.isin(now, before))
+    if of_persons is None:
+        changed = math.ceil(rows / persons.most_rows)
+    else:
+        changed = differing_rows(of_persons, person_keys(now, persons))
+    return min(rows, max(1, changed, with_new_rows))
 
 
 def _length(keys: Keys | int) -> int:

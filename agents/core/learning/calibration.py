@@ -16,6 +16,7 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.small_cells import Mask
 from fedbus.agents.core.schemas.fits import CALIBRATION_GROUPS, CalibrationGroup
 from fedbus.agents.core.schemas.results import LARGEST_COUNT
+from fedbus.data.person_counts import EACH_ROW, Persons
 
 Observer = Callable[[NDArray[np.intp]], float]
 """Returns the observed outcome of the rows with these indices."""
@@ -29,9 +30,14 @@ def mean_of(outcomes: Floats) -> Observer:
 
 
 def calibration_groups(
-    predicted: Floats, observe: Observer, min_count: int, outcome: int = 0, has_event: Mask | None = None
+    predicted: Floats,
+    observe: Observer,
+    min_count: int,
+    outcome: int = 0,
+    has_event: Mask | None = None,
+    persons: Persons = EACH_ROW,
 ) -> Iterator[CalibrationGroup]:
-    """Yield groups of at least ``min_count`` rows with similar predictions.
+    """Yield groups of at least ``min_count`` persons with similar predictions.
 
     Args:
         outcome: the index of the predicted class, or 0 if the label is a number or a survival time.
@@ -43,14 +49,18 @@ def calibration_groups(
         return
     groups = np.array_split(np.argsort(predicted, kind="stable"), count)
     if has_event is not None and min_count > 1 and 0 < has_event.sum() < len(has_event):
-        groups = _with_both_outcomes(groups, has_event, min_count)
+        groups = _joined(groups, [has_event, ~has_event], min_count, persons)
+    elif persons.recur:
+        groups = _joined(groups, [np.ones(len(predicted), bool)], min_count, persons)
     for group in groups:
         mean = float(predicted[group].mean())
         yield CalibrationGroup(outcome=outcome, rows=len(group), predicted=mean, observed=observe(group))
 
 
-def _with_both_outcomes(groups: list[NDArray[np.intp]], has_event: Mask, min_count: int) -> list[NDArray[np.intp]]:
-    """Join each group to the next ones until both outcomes have ``min_count`` rows, and any rest to the last.
+def _joined(
+    groups: list[NDArray[np.intp]], outcomes: list[Mask], min_count: int, persons: Persons
+) -> list[NDArray[np.intp]]:
+    """Join each group to the next ones until each outcome has ``min_count`` persons, and any rest to the last.
 
     A group without events is joined too. Keeping only those apart would make low risks look too low.
     """
@@ -58,8 +68,7 @@ def _with_both_outcomes(groups: list[NDArray[np.intp]], has_event: Mask, min_cou
     waiting = groups[0][:0]
     for group in groups:
         waiting = np.append(waiting, group)
-        events = int(has_event[waiting].sum())
-        if min(events, len(waiting) - events) >= min_count:
+        if all(persons.count(waiting[has_outcome[waiting]]) >= min_count for has_outcome in outcomes):
             joined.append(waiting)
             waiting = waiting[:0]
     if joined:

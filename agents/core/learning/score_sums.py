@@ -42,6 +42,7 @@ from fedbus.agents.core.schemas.real_users import (
     UserSums,
 )
 from fedbus.agents.core.schemas.results import MAX_METRICS, Halves, LeftOut, Score
+from fedbus.data.person_counts import EACH_ROW, Persons
 
 _LONGEST_NAME = 64
 """The most characters in the name of a mean."""
@@ -61,18 +62,23 @@ def cells_of(true: Indices, predicted: Indices) -> Cells:
     return tuple((*cell, count) for cell, count in sorted(counts.items()))
 
 
-def classifier_sums(logits: NDArray[np.float32], labels: Indices, minimum: int = 1) -> ScoreSums:
+def classifier_sums(
+    logits: NDArray[np.float32], labels: Indices, minimum: int = 1, persons: Persons = EACH_ROW
+) -> ScoreSums:
     """Return the mean loss, the confusion matrix and the histograms of logits [n, classes] for labels [n], n >= 1.
 
-    With a ``minimum`` above 1, no table has a smaller count.
+    With a ``minimum`` above 1, no table has a count of fewer persons.
     """
     means = {"loss": float(losses(logits, labels).mean())}
-    cells = cells_of(labels, predicted_classes(logits))
+    predicted = predicted_classes(logits)
+    cells = cells_of(labels, predicted)
     odds = _above_guess(logits)
     if minimum > 1:
         # The accuracy has to stay if the matrix does not.
         means[ACCURACY.key] = _accuracy(cells)
-        return ScoreSums(examples=len(labels), means=means, guarded=_guarded_tables(cells, odds, labels, minimum))
+        tables = guarded_matrix(labels, predicted, minimum, persons)
+        guarded = _with_spans(tables, odds, labels, minimum, persons)
+        return ScoreSums(examples=len(labels), means=means, guarded=guarded)
     bins = list[Bin]()
     finer_bins = list[BinPart]()
     for label, of_class in enumerate(odds.T):
@@ -98,18 +104,20 @@ def _without_spans(part: ScoreSums, lacking: LeftOut) -> ScoreSums:
     return part.model_copy(update={"guarded": tables})
 
 
-def guarded_matrix(cells: Cells, minimum: int) -> GuardedTables:
+def guarded_matrix(true: Indices, predicted: Indices, minimum: int, persons: Persons) -> GuardedTables:
     """Return the whole matrix, or none if it has a small cell. Its other cells would give that away."""
-    if are_small([count for *_, count in cells], minimum).any():
+    _, cell_of_example = np.unique(true * (predicted.max() + 1) + predicted, return_inverse=True)
+    if are_small(persons.counts(cell_of_example), minimum).any():
         return GuardedTables(left_out=("matrix",))
-    return GuardedTables(cells=cells)
+    return GuardedTables(cells=cells_of(true, predicted))
 
 
-def _guarded_tables(cells: Cells, odds: NDArray[np.float64], labels: Indices, minimum: int) -> GuardedTables:
-    tables = guarded_matrix(cells, minimum)
+def _with_spans(
+    tables: GuardedTables, odds: NDArray[np.float64], labels: Indices, minimum: int, persons: Persons
+) -> GuardedTables:
     if not odds.size:
         return tables
-    spans = tuple(spans_of(odds, labels, minimum))
+    spans = tuple(spans_of(odds, labels, minimum, persons))
     has_all_classes = sum(own for _, own, *_ in spans) == len(labels)
     left_out = tables.left_out if has_all_classes else (*tables.left_out, "auc")
     return GuardedTables(cells=tables.cells, spans=spans, left_out=left_out)

@@ -10,6 +10,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from fedbus.data.person_counts import EACH_ROW, Persons
+
 Mask = NDArray[np.bool]
 Numbers = NDArray[np.float64]
 _DOMINANCE = 1e4
@@ -41,6 +43,17 @@ def are_shown(counts: NDArray[np.integer], minimum: int) -> Mask:
     return ~is_hidden
 
 
+def are_classes_shown(labels: NDArray[np.int64], classes: int, minimum: int, persons: Persons = EACH_ROW) -> Mask:
+    """Return what ``are_shown`` does for the classes of some rows. A person can have rows in several hidden ones."""
+    counts = persons.counts(labels, classes)
+    is_hidden = ~are_shown(counts, minimum)
+    if persons.recur:
+        for index in np.argsort(counts, kind="stable"):
+            if counts[index] and is_small(persons.count(is_hidden[labels]), minimum):
+                is_hidden[index] = True
+    return ~is_hidden
+
+
 def usual_value(numbers: Numbers) -> float:
     """Return the most frequent of at least one number."""
     distinct, frequencies = np.unique(numbers, return_counts=True)
@@ -55,6 +68,14 @@ def unusual_count(numbers: Numbers) -> int:
 def is_nearly_constant(rows: float, unusual: float, minimum: int) -> bool:
     """Return whether most rows have one value, so that a sum would describe the few others."""
     return is_small(unusual, minimum) and 2 * unusual <= rows
+
+
+def has_few_unusual(numbers: Numbers, minimum: int, persons: Persons = EACH_ROW) -> bool:
+    """Return whether most numbers are equal, so that a sum would describe the few persons with the others."""
+    if not len(numbers):
+        return False
+    is_unusual = numbers != usual_value(numbers)
+    return 2 * int(np.count_nonzero(is_unusual)) <= len(numbers) and is_small(persons.count(is_unusual), minimum)
 
 
 class Spread(NamedTuple):

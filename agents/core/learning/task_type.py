@@ -16,6 +16,7 @@ from fedbus.agents.core.learning.selection import shuffled_batches
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.data.person_counts import EACH_ROW, Persons
 
 OUTPUT_VALUES = 1 << 24
 """Most logits to predict at a time, 64 MB as float32.
@@ -84,9 +85,11 @@ class TaskType(ABC):
         """
         return scores(self.logits(outputs), labels)
 
-    def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64], minimum: int) -> ScoreSums:
+    def sums(
+        self, outputs: NDArray[np.float32], labels: NDArray[np.int64], minimum: int, persons: Persons = EACH_ROW
+    ) -> ScoreSums:
         """Return the means and the counts of at least ``minimum`` that a site sends, for the server to pool."""
-        return classifier_sums(self.logits(outputs), labels, minimum)
+        return classifier_sums(self.logits(outputs), labels, minimum, persons)
 
     def targets(self, examples: Tensor, labels: NDArray[np.int64]) -> NDArray[np.int64]:
         """Return the targets of the loss for examples [k, ...] with these labels [k]."""

@@ -99,6 +99,18 @@ OBSTACLES: dict[RemarkKind, str] = {
     "kept_scores": "--keep-scores rules out validations",
 }
 """The remarks that stop a linear fit, or some analyses of a plan, in words."""
+PERSON_OBSTACLES: dict[RemarkKind, str] = {
+    "rare_values": "{column} has a value that fewer than {minimum} persons have in the complete rows",
+    "rare_class": "{column} has a class that fewer than {minimum} persons have in the complete rows",
+    "few_events": "{column} has events of fewer than {minimum} persons in the complete rows",
+    "few_rows": "the complete rows have too few persons for a minimum of {minimum}, or for so many coefficients",
+    "outliers": "{column} has numbers of fewer than {minimum} persons that are far beyond all others",
+    "small_cells": "{column} has a group of fewer than {minimum} persons",
+    "rare_words": "{column} has a word that fewer than {minimum} persons have",
+    "close_subsets": "a set of rows differs by fewer than {minimum} persons from one of {column}",
+    "earlier_subsets": "a set of rows may differ by fewer than {minimum} persons from one of an earlier study",
+}
+"""The words for a site at which persons have several rows."""
 BEYOND_APPROVAL: frozenset[RemarkKind] = frozenset({"misfits", "missing_column", "unfit", "kept_scores"})
 """The obstacles that remain if the operator approves the small cells."""
 BEYOND_TOTAL: frozenset[RemarkKind] = frozenset({"earlier_subsets", "outliers"})
@@ -169,9 +181,10 @@ class Remark(Frozen):
     )
     question: Question | None = optional(None, "with misfits or unfit: why the cells allow two readings")
 
-    def cause(self, minimum: int) -> str:
+    def cause(self, minimum: int, *, counts_persons: bool = False) -> str:
         """Return an obstacle in words."""
-        cause = WORDINGS[self.question].cause if self.question else OBSTACLES[self.kind]
+        obstacles = OBSTACLES | PERSON_OBSTACLES if counts_persons else OBSTACLES
+        cause = WORDINGS[self.question].cause if self.question else obstacles[self.kind]
         return cause.format(column=quoted(self.column), minimum=minimum)
 
     def answer(self, *, in_plan: bool) -> str:
@@ -214,6 +227,7 @@ class FitAnswer(Frozen):
     has_approved_small_cells: bool = optional(False, "for a plan: true if its operator has approved small cells")
     outlines: tuple[ColumnOutline, ...] = optional((), "for a plan: its columns", max_length=MAX_OUTLINES)
     guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
+    counts_persons: bool = optional(False, "true if its persons have several rows, so that its minimum counts them")
     asks: bool = optional(False, "true unless the site's version guesses at cells that allow two readings")
     labels: tuple[CodedLabels, ...] = optional((), "for comparing the sites' codes", max_length=MAX_CODED_LABELS)
 

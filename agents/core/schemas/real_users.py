@@ -83,6 +83,7 @@ Problem = Literal[
     "negative_time",
     "few_rows",
     "few_cases",
+    "few_persons",
     "many_steps",
     "refused_step",
     "needs_noise",
@@ -124,6 +125,7 @@ PROBLEMS: dict[Problem, str] = {
     "negative_time": "it has a negative time",
     "few_rows": "it has too few usable rows for so many coefficients",
     "few_cases": "it has fewer events, or rows of a class, than its --min-count",
+    "few_persons": "its examples are those of too few persons for its --min-count",
     "many_steps": "it has answered as many steps as its rules allow",
     "refused_step": "its rules have refused a step that would rest on too few of its rows",
     # A site with a privacy budget adds noise to all that it sends. Under secure aggregation, several sites can share
@@ -149,7 +151,16 @@ WITHHELD: dict[Waiting, str] = {
 """Why a site does not send the summary of its present data. Each text follows "the summary"."""
 # Unlike a problem, a doubt is only a warning that accompanies the results of a site that has joined a run.
 Doubt = Literal[
-    "changed_data", "no_full_class", "persons", "copies", "time", "leak", "other_finding", "few_rows", "few_cases"
+    "changed_data",
+    "no_full_class",
+    "persons",
+    "copies",
+    "time",
+    "leak",
+    "other_finding",
+    "few_rows",
+    "few_cases",
+    "few_persons",
 ]
 DOUBTS: dict[Doubt, str] = {
     "changed_data": "its data have changed during the run, so the scores of its rounds may not be comparable",
@@ -161,6 +172,7 @@ DOUBTS: dict[Doubt, str] = {
     "other_finding": "the check of its data has found a reason to doubt its scores, which its own log shows",
     "few_rows": f"{PROBLEMS['few_rows']}, so the fit leaves it out",
     "few_cases": f"{PROBLEMS['few_cases']}, so the fit leaves it out",
+    "few_persons": f"{PROBLEMS['few_persons']}, so the model learns nothing from it",
 }
 """Why a real user's scores may mean little. Each sentence follows the user's name and a colon."""
 ColumnName = Annotated[str, StringConstraints(max_length=200)]

@@ -8,6 +8,7 @@ from functools import cached_property
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.data.person_counts import Persons
 from fedbus.statistics.fits.description import Description, Totals, VariableSums
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Rows
@@ -59,8 +60,8 @@ class Contributor:
     def _tally(self, rows: Rows, index: int) -> VariableSums:
         """Return the sums of one variable: counts if it has levels, and otherwise moments."""
         variable = rows.formula.variables[index]
-        values = rows.columns[index]
-        values = values[~np.isnan(values)]
+        is_filled = ~np.isnan(rows.columns[index])
+        values = rows.columns[index][is_filled]
         standardised = counts = np.zeros(0)
         if variable.levels:
             counts = np.bincount(variable.codes(values), minlength=len(variable.levels)).astype(np.float64)
@@ -68,7 +69,7 @@ class Contributor:
             standardised = variable.standardised(values)
             # The label follows the inputs, and needs no histogram.
             if self._has_grids and index < len(rows.formula.inputs):
-                counts = counts_on(grid_of(variable), self._for_grid(values))
+                counts = counts_on(grid_of(variable), self._for_grid(values, rows.persons[is_filled]))
         return VariableSums(
             variable,
             # Added up over all contributors, this counts those who may have replaced values of the variable.
@@ -80,6 +81,6 @@ class Contributor:
             counts=counts,
         )
 
-    def _for_grid(self, numbers: Floats) -> Floats:
+    def _for_grid(self, numbers: Floats, persons: Persons) -> Floats:
         """Return the numbers for a histogram. A site overrides this to move rare numbers to more common values."""
         return numbers

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen, optional
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.tables.schema import (
     EVENT,
     SPREAD,
@@ -172,6 +173,7 @@ class Rows:
 
     formula: Formula
     columns: Floats
+    persons: Persons = EACH_ROW
 
     @classmethod
     def of_encoded(cls, formula: Formula, values: NDArray[np.floating[Any]], **outcomes: NDArray[Any]) -> Rows:
@@ -191,9 +193,18 @@ class Rows:
 
     def __getitem__(self, chosen: slice | NDArray[Any]) -> Rows:
         if isinstance(chosen, slice):
-            return Rows(self.formula, self.columns[:, chosen])
+            return Rows(self.formula, self.columns[:, chosen], self.persons[chosen])
         # Unlike indexing, ``take`` keeps each column contiguous in memory, which halves the time of a Newton step.
-        return Rows(self.formula, self.columns.take(np.arange(len(self))[chosen], axis=1))
+        return Rows(self.formula, self.columns.take(np.arange(len(self))[chosen], axis=1), self.persons[chosen])
+
+    def copy(self) -> Rows:
+        """Return the same rows with columns of their own."""
+        return Rows(self.formula, self.columns.copy(), self.persons)
+
+    @property
+    def person_count(self) -> int:
+        """The number of persons."""
+        return self.persons.total(len(self))
 
     @property
     def labels(self) -> Floats:

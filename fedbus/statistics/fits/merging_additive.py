@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.agents.core.learning.small_cells import Mask
 from fedbus.statistics.fits.additive import AdditiveFit
 from fedbus.statistics.fits.basis import Levels, Term
 from fedbus.statistics.fits.description import Description, VariableSums
 from fedbus.statistics.fits.interface import Solved
 from fedbus.statistics.fits.knots import grid_of
-from fedbus.statistics.fits.model import TableModel
+from fedbus.statistics.fits.model import CountedPersons, TableModel
 from fedbus.statistics.fits.newton import NewtonStep
 from fedbus.statistics.fits.row_support import ROWS_PER_PARAMETER
 
@@ -22,22 +24,24 @@ from fedbus.statistics.fits.row_support import ROWS_PER_PARAMETER
 class LevelMerge(NamedTuple):
     """The rare levels of a column, and the level that they join. The last two levels are "other" and "missing"."""
 
-    is_rare: NDArray[np.bool]
+    is_rare: Mask
     host: int
 
     @classmethod
-    def of(cls, counts: Floats, minimum: int) -> LevelMerge | None:
-        """Return the merge for the rows of each level, or None if no row moves or is "other".
+    def of(cls, counts: Floats, minimum: int, among: Callable[[Mask], float] | None = None) -> LevelMerge | None:
+        """Return the merge for the persons of each level, or None if no row moves or is "other".
 
         Rare levels join "other" if that gives it enough rows, and else the frequent level with the fewest rows. So a
-        rare word ends in the same place whether the schema lists it or not.
+        rare word ends in the same place whether the schema lists it or not. ``among`` counts the persons of several
+        levels, if one person can have several.
         """
         other = len(counts) - 2
         is_rare = counts < minimum
         is_rare[other] = True
         if not counts[is_rare].any():
             return None
-        if counts[is_rare].sum() >= minimum or is_rare.all():
+        merged = among(is_rare) if among else counts[is_rare].sum()
+        if merged >= minimum or is_rare.all():
             return cls(is_rare, other)
         return cls(is_rare, int(np.where(is_rare, np.inf, counts).argmin()))
 
@@ -49,13 +53,35 @@ class LevelMerge(NamedTuple):
 
 
 class MergingAdditiveFit(AdditiveFit):
-    """An additive fit that merges values with fewer than ``minimum`` rows across all sites."""
+    """An additive fit that merges values with fewer than ``minimum`` persons across all sites.
 
-    def __init__(self, minimum: int) -> None:
+    Only ``persons`` tells them from rows. Numbers and missing values then need the rows of so many usual persons.
+    """
+
+    def __init__(self, minimum: int, persons: CountedPersons | None = None) -> None:
         self._minimum = minimum
+        self._persons = persons
+
+    def _fewest_rows(self, rows: int) -> int:
+        return math.ceil(self._minimum * rows / self._persons.total) if self._persons else self._minimum
+
+    def _merge_of(self, description: Description, index: int) -> LevelMerge | None:
+        rows = description.totals.rows
+        counts = _level_counts(description.inputs[index], rows)
+        if self._persons is None:
+            return LevelMerge.of(counts, self._minimum)
+        is_rare = np.isin(range(len(counts)), self._persons.rare_levels[index])
+        is_rare[-1] = counts[-1] < self._fewest_rows(rows)
+        # One person may have all rare levels, so together they are still rare.
+        return LevelMerge.of(
+            np.where(is_rare, np.minimum(counts, 1), counts),
+            self._minimum,
+            lambda levels: counts[levels & ~is_rare].sum(),
+        )
 
     def _most_coefficients(self, description: Description) -> int:
-        allowed = description.formula.outputs * (description.totals.rows // ROWS_PER_PARAMETER)
+        persons = self._persons.total if self._persons else description.totals.rows
+        allowed = description.formula.outputs * (persons // ROWS_PER_PARAMETER)
         return min(allowed, super()._most_coefficients(description))
 
     def _terms(self, description: Description) -> list[Term]:
@@ -64,7 +90,7 @@ class MergingAdditiveFit(AdditiveFit):
 
     def _without_host(self, term: Levels, description: Description) -> Levels:
         """Remove the column of the level that rare ones join. These have none either, so all share the effect 0."""
-        merge = LevelMerge.of(_level_counts(description.inputs[term.input], description.totals.rows), self._minimum)
+        merge = self._merge_of(description, term.input)
         if merge is None:
             return term
         others = tuple(level for level in term.levels if level != merge.host)
@@ -76,14 +102,16 @@ class MergingAdditiveFit(AdditiveFit):
     def _merged(self, description: Description) -> Description:
         """Return the description as if the rare values of the inputs had joined others."""
         inputs = []
-        for tally in description.inputs:
-            merged = self._with_merged_levels if tally.variable.levels else self._with_merged_numbers
-            inputs.append(merged(tally, description.totals.rows))
+        rows = description.totals.rows
+        for index, tally in enumerate(description.inputs):
+            if tally.variable.levels:
+                inputs.append(self._with_merged_levels(tally, rows, self._merge_of(description, index)))
+            else:
+                inputs.append(self._with_merged_numbers(tally, rows))
         return replace(description, tallies=(*inputs, *description.tallies[len(inputs) :]))
 
-    def _with_merged_levels(self, tally: VariableSums, rows: int) -> VariableSums:
+    def _with_merged_levels(self, tally: VariableSums, rows: int, merge: LevelMerge | None) -> VariableSums:
         counts = _level_counts(tally, rows)
-        merge = LevelMerge.of(counts, self._minimum)
         if merge is None:
             return tally
         merged = np.where(merge.is_rare, 0, counts)
@@ -95,14 +123,15 @@ class MergingAdditiveFit(AdditiveFit):
         """Group the histogram, so each knot has enough rows. Rare missing values count as numbers, and the reverse."""
         if not tally.filled:
             return tally
-        if tally.filled < self._minimum:
+        fewest = self._fewest_rows(rows)
+        if tally.filled < fewest:
             return tally._replace(merging=True, filled=0, total=0, squares=0, counts=np.zeros_like(tally.counts))
-        counts = _in_groups(tally.counts, self._minimum)
+        counts = _in_groups(tally.counts, fewest)
         if np.count_nonzero(counts) == 1:
             # The moments of a nearly constant column would show its few other values.
             usual = float(tally.variable.standardised(grid_of(tally.variable))[counts.argmax()])
             tally = tally._replace(total=tally.filled * usual, squares=tally.filled * usual * usual)
-        if 0 < rows - tally.filled < self._minimum:
+        if 0 < rows - tally.filled < fewest:
             share = rows / tally.filled
             tally = tally._replace(merging=True, filled=rows, total=tally.total * share, squares=tally.squares * share)
         return tally._replace(counts=counts)

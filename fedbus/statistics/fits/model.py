@@ -37,6 +37,18 @@ class StepOrigin(Frozen):
     derivatives: tuple[float, ...] = ()
 
 
+class CountedPersons(Frozen):
+    """What an additive model with a shared minimum keeps of the total's persons. Later totals count only rows.
+
+    Attributes:
+        total: the number of all persons.
+        rare_levels: for each input, the indices of the levels that too few of them have.
+    """
+
+    total: int
+    rare_levels: tuple[tuple[int, ...], ...]
+
+
 class TableModel(Frozen):
     """A model after a round. The base model has only the formula, and asks for the description of the rows.
 
@@ -50,6 +62,7 @@ class TableModel(Frozen):
         refusals: the steps of this attempt that a site has refused.
         has_converged: whether the model is the result.
         is_counted: whether the total of a fit with a shared minimum was counted, and has enough rows in each cell.
+        persons: what that count has found, if a site has persons with several rows.
         noisy: the state of a fit with noise, with its intermediate coefficients. Only its last model has a basis.
     """
 
@@ -69,6 +82,7 @@ class TableModel(Frozen):
     refusals: int = 0
     has_converged: bool = False
     is_counted: bool = Field(default=False, exclude_if=lambda is_counted: not is_counted)
+    persons: CountedPersons | None = Field(default=None, exclude_if=lambda persons: persons is None)
     noisy: NoisyState | None = Field(default=None, exclude_if=lambda state: state is None)
 
     @model_validator(mode="after")

@@ -1,4 +1,4 @@
-"""Fit a model under masks, with the sites' minimum of rows applied to their total instead of to each site.
+"""Fit a model under masks, with the sites' minimum of persons applied to their total instead of to each site.
 
 The first round has only counts. If the total has enough rows in each cell, the usual rounds follow. A linear fit stops
 otherwise, and an additive fit merges the total's rare values. Neither begins again with other rows, because the
@@ -7,7 +7,7 @@ difference between two totals could be a single site's small cells.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import FitAnswer
@@ -17,7 +17,7 @@ from fedbus.statistics.fits.contributor import Contributor
 from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.interface import Fit, FitFailedError, Solved
 from fedbus.statistics.fits.merging_additive import MergingAdditiveFit
-from fedbus.statistics.fits.model import read_model
+from fedbus.statistics.fits.model import CountedPersons, read_model
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.statistics.fits.row_support import fewest_rows
 from fedbus.statistics.fits.table_fit import TableFit
@@ -33,9 +33,13 @@ class SharedMinimumFit(Fit[Contributor]):
     Args:
         guards_label: whether a nearly constant label stops it. Released sites do not ask for that, so that their
             recordings replay.
+        counts_persons: whether a site has persons with several rows.
     """
 
-    def __init__(self, exact: TableFit, minimum: int, *, guards_label: bool = False) -> None:
+    def __init__(
+        self, exact: TableFit, minimum: int, *, guards_label: bool = False, counts_persons: bool = False
+    ) -> None:
+        self._counts_persons = counts_persons
         self._guards_label = guards_label
         self._exact = exact
         self._minimum = minimum
@@ -54,12 +58,24 @@ class SharedMinimumFit(Fit[Contributor]):
         """Return the next model. Raise FitFailedError if the total has small cells, or if its rows have changed."""
         parent = read_model(model)
         if not parent.is_counted:
-            self._check(TotalCounts.unpacked(total, parent.formula))
-            return self._exact.asking_for(parent.model_copy(update={"is_counted": True}))
-        solved = self._exact.solve(total, model, absent)
+            counts = TotalCounts.unpacked(total, parent.formula, counts_persons=self._counts_persons)
+            self._check(counts)
+            persons = self._persons_for_merging(counts)
+            return self._exact.asking_for(parent.model_copy(update={"is_counted": True, "persons": persons}))
+        exact = MergingAdditiveFit(self._minimum, parent.persons) if parent.persons else self._exact
+        solved = exact.solve(total, model, absent)
         if absent or solved.begins_again:
             raise FitFailedError("a site has left or changed its rows, and a shared minimum allows no second attempt")
         return solved
+
+    def _persons_for_merging(self, counts: TotalCounts) -> CountedPersons | None:
+        if self._exact.is_for_estimates or not self._counts_persons:
+            return None
+        rare_levels = []
+        for variable, persons in zip(counts.formula.inputs, counts.of_variables, strict=False):
+            are_rare = persons[: len(variable.levels)] < self._minimum
+            rare_levels.append(tuple(are_rare.nonzero()[0].tolist()))
+        return CountedPersons(total=int(counts.rows), rare_levels=tuple(rare_levels))
 
     def _check(self, counts: TotalCounts) -> None:
         if causes := list(self._small_cells(counts)):
@@ -72,7 +88,7 @@ class SharedMinimumFit(Fit[Contributor]):
         formula = counts.formula
         needed = fewest_rows(self._exact.fewest_coefficients(formula) // formula.outputs, self._minimum)
         if counts.rows < needed:
-            yield f"the fit has fewer than the {needed} rows that it needs"
+            yield f"the fit has fewer than the {needed} {counts.noun} that it needs"
         yield from counts.small_outcomes(self._minimum)
         if self._guards_label:
             yield from counts.nearly_constant_label(self._minimum)
@@ -80,12 +96,14 @@ class SharedMinimumFit(Fit[Contributor]):
             yield from counts.small_inputs(self._minimum)
 
 
-def shared_minimum_fit_of(config: RunConfig, answers: Iterable[FitAnswer] = ()) -> SharedMinimumFit | None:
+def shared_minimum_fit_of(config: RunConfig, answers: Collection[FitAnswer] = ()) -> SharedMinimumFit | None:
     """Return the run's fit if its minimum applies to the total, and otherwise None."""
     minimum = config.share_min_count
     if config.table_fit is None or minimum is None:
         return None
     exact = fit_named(config.table_fit)
+    counts_persons = any(answer.counts_persons for answer in answers)
     if not exact.is_for_estimates:
-        return SharedMinimumFit(MergingAdditiveFit(minimum), minimum)
-    return SharedMinimumFit(exact, minimum, guards_label=any(answer.guards_label for answer in answers))
+        return SharedMinimumFit(MergingAdditiveFit(minimum), minimum, counts_persons=counts_persons)
+    guards_label = any(answer.guards_label for answer in answers)
+    return SharedMinimumFit(exact, minimum, guards_label=guards_label, counts_persons=counts_persons)

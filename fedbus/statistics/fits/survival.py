@@ -27,7 +27,7 @@ def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Sup
     sets = RiskSets(rows.labels, rows.outcome(EVENT), np.arange(len(rows)))
     predictors = basis.predictors(rows, coefficients)
     likelihood = PartialLikelihood(sets, predictors[0])
-    support.add(likelihood.expected_events[None], predictors)
+    support.add(likelihood.expected_events[None], predictors[:, sets.order], rows.persons[sets.order])
     return likelihood.derivatives(lambda block: basis.design(rows[block]), basis.width)
 
 

@@ -154,6 +154,7 @@ class TableFit(Fit[Contributor]):
             formula=formula,
             attempt=parent.attempt + 1,
             is_counted=parent.is_counted,
+            persons=parent.persons,
             rows_digest=description.digest,
             absent=parent.absent,
             basis=basis,

@@ -1,4 +1,4 @@
-"""Count rows for the first round of a fit whose minimum applies to the total, and find the total's small cells.
+"""Count persons for the first round of a fit whose minimum applies to the total, and find the total's small cells.
 
 Released sites send these counts, so they cannot gain one for dominating values. Each site looks for those itself.
 """
@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.small_cells import Spread, is_nearly_constant, is_small
+from fedbus.data.person_counts import Persons
 from fedbus.data.wording import quoted, some_of
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows, Variable
@@ -19,29 +21,37 @@ from fedbus.statistics.fits.formula import LABEL, Formula, Rows, Variable
 
 @dataclass(frozen=True)
 class TotalCounts:
-    """The counts of one contributor's rows, or of all rows.
+    """The counts of one contributor's persons, or of all persons. A person at two sites counts twice.
 
     Attributes:
         unlisted: the rows whose class the schema does not list.
-        of_variables: for each variable, the rows of each level, or a number's ``Spread``.
+        of_variables: for each variable, the persons of each level, or a number's ``Spread``.
+        counts_persons: whether any site has persons with several rows, which decides only the words.
     """
 
     formula: Formula
     rows: float
     unlisted: float
     of_variables: tuple[Floats, ...]
+    counts_persons: bool = False
 
     @classmethod
     def of(cls, rows: Rows, unlisted: int) -> TotalCounts:
-        """Count the rows that a fit would use."""
-        return cls(rows.formula, len(rows), unlisted, tuple(map(_counts, rows.formula.variables, rows.columns)))
+        """Count the persons in the rows that a fit would use."""
+        counts = map(partial(_counts, rows.persons), rows.formula.variables, rows.columns)
+        return cls(rows.formula, rows.person_count, unlisted, tuple(counts))
 
     @classmethod
-    def unpacked(cls, sums: Floats, formula: Formula) -> TotalCounts:
+    def unpacked(cls, sums: Floats, formula: Formula, *, counts_persons: bool = False) -> TotalCounts:
         """Read the result of ``packed``."""
         rows, unlisted = sums[:2]
         ends = np.cumsum([_length(variable) for variable in formula.variables])
-        return cls(formula, rows, unlisted, tuple(np.split(sums[2:], ends[:-1])))
+        return cls(formula, rows, unlisted, tuple(np.split(sums[2:], ends[:-1])), counts_persons)
+
+    @property
+    def noun(self) -> str:
+        """What the counts are of, in the plural."""
+        return "persons" if self.counts_persons else "rows"
 
     def packed(self) -> Floats:
         """Return all counts as one array."""
@@ -53,10 +63,11 @@ class TotalCounts:
         role = family_of(formula).role_of_events
         # A yes/no column has the centre 0. For a count, the rows above the centre are a lower limit.
         if role and Spread(*self.of_variables[formula.index_of(role)]).above < minimum:
-            yield f"{quoted(formula.outcomes[role].name)} has fewer than {minimum} events"
+            events = "persons with an event" if self.counts_persons else "events"
+            yield f"{quoted(formula.outcomes[role].name)} has fewer than {minimum} {events}"
         name = quoted(formula.label.name)
         if rare := _rare(formula.label.levels, self.of_variables[formula.index_of(LABEL)], minimum):
-            yield f"{name} has fewer than {minimum} rows of the class {rare}"
+            yield f"{name} has fewer than {minimum} {self.noun} of the class {rare}"
         elif self.unlisted:
             # A right guess of a rare class would remove this clause. So it is left out after any guess.
             yield f"{name} has a class that the schema does not list"
@@ -66,7 +77,7 @@ class TotalCounts:
         label = self.formula.label
         counts = self.of_variables[self.formula.index_of(LABEL)]
         if not label.levels and is_nearly_constant(self.rows, Spread(*counts).differing, minimum):
-            yield f"{quoted(label.name)} differs from its usual value in fewer than {minimum} rows"
+            yield f"{quoted(label.name)} differs from its usual value in fewer than {minimum} {self.noun}"
 
     def small_inputs(self, minimum: int) -> Iterator[str]:
         """Yield a clause for each input with a small cell. Empty and rare categories get the same words."""
@@ -75,11 +86,11 @@ class TotalCounts:
             if not variable.levels:
                 # Even 0 does not pass, because a tiny site may have another constant than all others.
                 if Spread(*counts).differing < minimum:
-                    yield f"{name} differs from its usual value in fewer than {minimum} rows"
+                    yield f"{name} differs from its usual value in fewer than {minimum} {self.noun}"
             elif rare := _rare(variable.levels[:-1], counts, minimum):
-                yield f"{name} has fewer than {minimum} rows of {rare}"
+                yield f"{name} has fewer than {minimum} {self.noun} of {rare}"
             elif is_small(counts[-1], minimum):
-                yield f"{name} has fewer than {minimum} rows with values that the schema does not list"
+                yield f"{name} has fewer than {minimum} {self.noun} with values that the schema does not list"
 
 
 def counts_length(formula: Formula) -> int:
@@ -91,11 +102,18 @@ def _length(variable: Variable) -> int:
     return len(variable.levels) or len(Spread._fields)
 
 
-def _counts(variable: Variable, values: Floats) -> Floats:
-    values = values[~np.isnan(values)]
+def _counts(persons: Persons, variable: Variable, values: Floats) -> Floats:
+    is_filled = ~np.isnan(values)
+    values = values[is_filled]
+    persons = persons[is_filled]
     if variable.levels:
-        return np.bincount(variable.codes(values), minlength=len(variable.levels)).astype(np.float64)
-    return np.array([*map(np.count_nonzero, Spread.masks(values, variable.centre))], np.float64)
+        return persons.counts(variable.codes(values), len(variable.levels)).astype(np.float64)
+    _, is_at_centre, is_above, is_unusual = Spread.masks(values, variable.centre)
+    # ``Spread.differing`` adds sides up, so each person counts only on one: above if possible, and else below.
+    above = persons.count(is_above)
+    off_centre = persons.count(~is_at_centre)
+    at_centre = persons.total(len(values)) - off_centre
+    return np.array(Spread(off_centre - above, at_centre, above, persons.count(is_unusual)), np.float64)
 
 
 def _rare(levels: tuple[str, ...], counts: Floats, minimum: int) -> str:

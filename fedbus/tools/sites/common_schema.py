@@ -12,7 +12,7 @@ from fedbus.data.sites.merging import LabelChoice, Predicted, merge
 from fedbus.data.sites.remarks import Remarks
 from fedbus.data.sites.schema_files import editable_json
 from fedbus.data.sites.summary import Summary
-from fedbus.data.wording import Note, one_line
+from fedbus.data.wording import Note, listed, one_line
 
 
 def merged_schema(
@@ -47,11 +47,17 @@ def merged_schema(
             conflicts.append(f"{site} has a prepared table, which fits only if it was prepared --like this schema")
         else:
             valid[site] = summary
+    with_few = [site for site, summary in valid.items() if summary.has_few_persons]
+    few_persons = []
+    if with_few:
+        few_persons = [f"the rows of {listed(with_few)} are those of too few persons for a summary with values or sums"]
     if not valid:
         message = "; ".join(["no site has sent a usable summary of its data", *conflicts[:3]])
-        raise errors.PreparationError(message, hint="each site sends one with fedbus site join --data FILE")
+        hint = "each site sends one after fedbus site join, and its own fedbus site approve @summary"
+        raise errors.PreparationError(message, hint=hint)
     try:
         schema = merge(valid, LabelChoice(label, event, classes, predict), Remarks(conflicts.append, check))
     except errors.PreparationError as error:
-        raise errors.PreparationError(one_line(error.message), hint=one_line(error.hint)) from None
-    return editable_json(schema), [*map(one_line, conflicts)]
+        message = "; ".join([error.message, *few_persons])
+        raise errors.PreparationError(one_line(message), hint=one_line(error.hint)) from None
+    return editable_json(schema), [*map(one_line, [*few_persons, *conflicts])]

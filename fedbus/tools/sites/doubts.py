@@ -32,6 +32,14 @@ _DOUBT_BY_FINDING: dict[str, Doubt] = {
 }
 
 
+class PersonCounts(Frozen):
+    """The persons among a site's examples, and in the half of its held-out examples that has fewer."""
+
+    training: int
+    held_out: int
+    smaller_half: int
+
+
 class Reading(Frozen):
     """What fedbus found when it last read a site's data for a run. It stays in the run's folder.
 
@@ -39,11 +47,19 @@ class Reading(Frozen):
         fingerprint: a number that changes with the examples.
         findings: the kinds of the findings that make scores doubtful.
         trains: whether the site has enough examples of a class to train.
+        persons: None if each example is a person, and in a fit, whose learner counts them.
     """
 
     fingerprint: int
     findings: tuple[str, ...]
     trains: bool
+    persons: PersonCounts | None = None
+
+    @classmethod
+    def of(cls, run: SiteRun) -> Reading | None:
+        """Return the latest reading, or None if the site's own code reads the data."""
+        path = run.folder / _READING
+        return cls.model_validate_json(path.read_bytes()) if path.exists() else None
 
     def write(self, run: SiteRun) -> None:
         """Replace the earlier reading."""
@@ -53,18 +69,15 @@ class Reading(Frozen):
 def doubts_of(setup: SiteSetup, run: SiteRun) -> tuple[Doubt, ...]:
     """Return the doubts about a site that has just read its data for a run."""
     doubts: list[Doubt] = []
-    path = run.folder / _READING
-    if path.exists():
-        reading = Reading.model_validate_json(path.read_bytes())
+    if reading := Reading.of(run):
         fingerprint = str(reading.fingerprint)
         if not reading.trains:
             # Every class has fewer examples than the site's ``--min-count``, so its updates are empty.
-            doubts.append("no_full_class")
+            doubts.append("few_persons" if reading.persons else "no_full_class")
         # Findings only qualify scores, so a site that sends none (``--keep-scores``) does not report them.
         if not setup.keeps_scores:
             doubts += [_DOUBT_BY_FINDING.get(kind, "other_finding") for kind in reading.findings]
     else:
-        # There is no reading if the site's own code reads the data.
         fingerprint = _fingerprint_of_files(setup)
     if _has_changed(run, fingerprint):
         doubts.append("changed_data")

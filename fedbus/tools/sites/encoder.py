@@ -6,9 +6,10 @@ schema to probe for single rows.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Sequence
 from dataclasses import replace
+from itertools import compress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -19,6 +20,7 @@ from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.bus.process.files import write_atomically
+from fedbus.data.checks.survey import numbered
 from fedbus.data.class_names import as_classes
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PreparationError
@@ -27,6 +29,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.formats.text_files import Texts, join_texts
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.image_sources import ImageSource, origin_of
+from fedbus.data.person_counts import EACH_ROW, Persons, joined_persons
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.row_labels import labels_of
 from fedbus.data.preparing.text_examples import texts_of, texts_to_classify
@@ -70,23 +73,30 @@ class Encoder:
         """The format of the first part's photos, with the range of grey that the second part must use too."""
         self.invalid_values = Counter[str]()
         """The number of cells that do not fit, by column of the table, in the parts so far."""
+        self._with_invalid_values = defaultdict[str, list[Persons]](list)
         self._has_own_schema = False
         """Whether the schema was saved under the site's own column names, for use with the exported model."""
         note_mapped_values(setup, run, source)
 
-    def examples(self, part: SitePart) -> Examples:
+    def examples(self, part: SitePart, persons: Persons = EACH_ROW) -> Examples:
         """Return all examples of a part. Raise SiteProblemError or PreparationError if they do not fit the run."""
         self._run.check()
-        examples = self._encoded(part)
+        examples = self._encoded(part, persons)
+        if persons.recur:
+            examples = replace(examples, persons=_of_examples(persons, part, examples))
         if self._graph:
             form = form_of(self._graph.model)
             if examples.form != form:
                 message = f"{self._setup.data} has {examples.form}, but the model takes {form}"
                 raise PreparationError(message, hint=table_fit.SCHEMA_HINT)
-        self._check_classes(entry.label for entry in examples.entries)
+        self._check_classes([entry.label for entry in examples.entries], examples.persons)
         return examples
 
-    def _encoded(self, part: SitePart) -> Examples:
+    def persons_with_invalid_values(self, name: str) -> int:
+        """Return how many persons have the ``invalid_values`` of a column."""
+        return joined_persons(self._with_invalid_values[name]).total(self.invalid_values[name])
+
+    def _encoded(self, part: SitePart, persons: Persons) -> Examples:
         """Encode a part according to its type: prepared examples, a table, a list of image files, or running text."""
         # The run has either ``table``, the schema for rows, or ``schema``, that for images or texts.
         table = self._run.dataset.table
@@ -94,11 +104,11 @@ class Encoder:
         if isinstance(part, Examples):
             return self._prepared(part)
         if isinstance(part, Table) and table:
-            return self._rows(part, table)
+            return self._rows(part, table, persons)
         if schema:
             if isinstance(part, list):
                 if schema.image:
-                    return self._images(part, schema.image)
+                    return self._images(part, schema.image, persons)
             elif schema.kind == "windows":
                 return self._windows(part, schema)
             elif isinstance(part, Table) and schema.kind == "texts":
@@ -106,15 +116,17 @@ class Encoder:
         message = f"the run has no schema for data like {self._setup.data}"
         raise PreparationError(message, hint="ask the coordinator for a run with the result of fedbus site schema")
 
-    def _check_classes(self, labels: Iterable[str | None]) -> None:
+    def _check_classes(self, labels: Sequence[str | None], persons: Persons) -> None:
         """Refuse a run that lacks one of the site's frequent classes.
 
         A missing rare class passes. Otherwise, the coordinator could omit a class, and learn from the refusal that a
-        few of the site's rows have it.
+        few of the site's persons have it.
         """
         classes = self._run.dataset.classes
-        counts = Counter(as_classes([*filter(None, labels)], classes))
-        unknown = sorted(name for name in counts.keys() - {*classes} if counts[name] >= self._setup.min_count)
+        codes, names = numbered(as_classes([*filter(None, labels)], classes))
+        counts = persons[np.array([*map(bool, labels)], bool)].counts(codes)
+        frequent = compress(names, counts >= self._setup.min_count)
+        unknown = sorted({*frequent} - {*classes})
         if classes and unknown:
             message = f"this site has the class {listed(map(quoted, unknown))}, and the run only {listed(classes, 20)}"
             raise SiteProblemError("unknown_class", message, hint=table_fit.MAP_HINT)
@@ -137,9 +149,9 @@ class Encoder:
             table_fit.check_prepared_allowed(examples, self._setup)
         return examples
 
-    def _rows(self, table: Table, schema: TableSchema) -> Examples:
+    def _rows(self, table: Table, schema: TableSchema, persons: Persons) -> Examples:
         """Check a table against the run's schema, and encode each labelled row as a standardised vector."""
-        read = read_table(table, schema, self._source, self._setup)
+        read = read_table(table, schema, self._source, self._setup, persons)
         self._run.check()
         if not self._has_own_schema:
             write_own_schema(self._setup, self._run, self._source, read.schema)
@@ -148,16 +160,17 @@ class Encoder:
             # A class that the run lacks is refused if it is frequent, and must not show if it is rare.
             if column.words is None:
                 self.invalid_values[name] += int(column.is_invalid.sum())
+                self._with_invalid_values[name].append(persons[column.is_invalid])
         read.note_invalid_values(self._note)
         return read.examples(np.arange(len(table)), self._run.dataset.scaling)
 
-    def _images(self, images: list[ImageSource], image_format: ImageFormat) -> Examples:
+    def _images(self, images: list[ImageSource], image_format: ImageFormat, persons: Persons) -> Examples:
         """Decode image files to the model's input format, or to ``image_format`` if the model prescribes none."""
         # Imported here, because only sites with photos install Pillow.
         from fedbus.data.images.writing import Target, prepare
 
         # Decoding takes long, so the classes are checked first.
-        self._check_classes(image.label for image in images)
+        self._check_classes([image.label for image in images], persons)
         model_input = input_of(self._graph) if self._graph else None
         target = Target(model_input.image, model_input.resizing) if model_input else Target(image_format, Resizing())
         # A file that a virus scanner has open stays until the run's folder is deleted.
@@ -212,3 +225,14 @@ class Encoder:
         """Return the number of tokens in an example. A model's fixed input length overrides that of the schema."""
         assert schema.tokens is not None
         return form_of(self._graph.model).shape[0] if self._graph else schema.tokens
+
+
+def _of_examples(persons: Persons, part: SitePart, examples: Examples) -> Persons:
+    """Return the persons of encoded examples, given those of their part. Encoding skips some rows and files."""
+    if isinstance(part, Examples):
+        return persons
+    if isinstance(part, list):
+        index_of = {image.name: index for index, image in enumerate(part)}
+        return persons[np.array([index_of[entry.source] for entry in examples.entries], np.int64)]
+    # Windows of running text have no origin, because they are cut from all rows together.
+    return persons[examples.origin.rows] if examples.origin else persons.spread_over(len(examples))

@@ -16,10 +16,11 @@ import numpy as np
 from fedbus.agents.core.learning.encodings import decode_state, encode_state
 from fedbus.agents.core.learning.local_method import UserVectors, personal_parameters
 from fedbus.agents.core.learning.score_sums import sums_of_halves
+from fedbus.agents.core.learning.scores import Indices
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import TaskAssigned
-from fedbus.agents.core.schemas.real_users import Problem, UserSums
+from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -39,6 +40,7 @@ class GraphLearner:
         self._halves = data.halves
         """The indices of the two halves of the held-out examples, or None if they are too few to score a model."""
         self._minimum_of_scores = setup.minimum_of_scores(run)
+        self._held_out_persons = data.held_out_persons
         self._has_full_class = data.has_full_class
         self._training_examples = training.examples
         self.examples = training, held_out
@@ -107,10 +109,13 @@ class GraphLearner:
         """
         labels = self._scorer.labels
         if self._halves is None:
-            return "too_few"
+            return "few_persons" if self._held_out_persons.recur else "too_few"
         outputs = self._scorer.outputs_now(np.array(parameters), task.check)
-        minimum = self._minimum_of_scores
-        return sums_of_halves(lambda rows: self._type.sums(outputs[rows], labels[rows], minimum), self._halves)
+
+        def sums_of(rows: Indices) -> ScoreSums:
+            return self._type.sums(outputs[rows], labels[rows], self._minimum_of_scores, self._held_out_persons[rows])
+
+        return sums_of_halves(sums_of, self._halves)
 
     def save(self, parameters: Vector, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""

@@ -1,6 +1,6 @@
-"""Apply a site's ``--min-count`` to its encoded examples, so that no input and no class rests on fewer rows.
+"""Apply a site's ``--min-count`` to its encoded examples, so that no input and no class rests on fewer persons.
 
-An update would reveal a row that is alone with its class or with a value. So rare values are merged with frequent ones,
+An update would reveal a person who is alone with a class or a value. So rare values are merged with frequent ones,
 and the examples of rare classes are replaced by copies of others.
 """
 
@@ -18,6 +18,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.data.class_names import as_classes
 from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
+from fedbus.data.person_counts import Persons
 from fedbus.data.sites.content_keys import Keys, text_keys, value_keys
 from fedbus.data.sites.rare_values import merge_rare_inputs, merge_rare_targets
 from fedbus.data.tables.schema import ContinuousLabel, TableSchema
@@ -35,13 +36,15 @@ class Guarded:
     Attributes:
         held_out_keys: a hash of each held-out example from before any value was merged. The caller uses these to
             divide the examples into two halves.
-        has_full_class: whether any class has enough examples. If not, an update would describe only a few of them.
+        has_full_class: whether any class has enough persons. If not, an update would describe only a few of them.
+        persons: those of the training examples, and those of the held-out ones.
     """
 
     training: DecodedDataset
     held_out: DecodedDataset
     held_out_keys: Keys
     has_full_class: bool
+    persons: tuple[Persons, Persons]
 
 
 @dataclass
@@ -51,9 +54,10 @@ class _Part:
     values: NDArray[np.float32]
     labels: NDArray[np.int64]
     keys: Keys
+    persons: Persons
 
     def at(self, rows: NDArray[np.int64]) -> _Part:
-        return _Part(self.values[rows], self.labels[rows], self.keys[rows])
+        return _Part(self.values[rows], self.labels[rows], self.keys[rows], self.persons[rows])
 
 
 def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Note) -> Guarded:
@@ -79,8 +83,8 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     keeps_rare_classes = setup.code or continuous_label or are_windows
     fewest = 1 if keeps_rare_classes else setup.min_count
     is_full = _counts(training, classes) >= fewest
-    # Even where rare classes stay, too few rows in all allow no training, unless the site runs its own code.
-    if len(training.labels) < setup.min_count and not setup.code:
+    # Even where rare classes stay, too few persons in all allow no training, unless the site runs its own code.
+    if training.persons.total(len(training.labels)) < setup.min_count and not setup.code:
         is_full[:] = False
     if not is_full.any():
         return _without_full_class(training, held_out, setup)
@@ -88,23 +92,27 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     is_scored = is_full | (_counts(held_out, classes) >= fewest)
     kept_training = _of_classes(training, is_full)
     kept_held_out = _of_classes(held_out, is_scored)
+    persons = kept_training.persons
     if rare := len(training.labels) - len(kept_training.labels):
+        noun = persons.noun if persons.recur else "examples"
         note(
-            f"{number_of(rare, 'training examples')} of classes with fewer than {setup.min_count} examples "
+            f"{number_of(rare, 'training examples')} of classes with fewer than {setup.min_count} {noun} "
             "(--min-count) are replaced by copies of other examples"
         )
 
     if schema is not None and setup.min_count > 1:
         values = [kept_training.values, kept_held_out.values]
         # This changes both arrays in place.
-        if changed := merge_rare_inputs(values, schema, first.scaling, setup.min_count):
-            note(f"rare values of {listed(changed, 20)} join values that {setup.min_count} rows share (--min-count)")
+        if changed := merge_rare_inputs(values, schema, first.scaling, setup.min_count, persons):
+            minimum = persons.in_words(setup.min_count)
+            note(f"rare values of {listed(changed, 20)} join values that {minimum} share (--min-count)")
         if continuous_label:
             # Held-out continuous outcomes stay as they are, or the scores would be wrong.
-            kept_training.labels = merge_rare_targets(kept_training.labels, continuous_label, setup.min_count)
+            kept_training.labels = merge_rare_targets(kept_training.labels, continuous_label, setup.min_count, persons)
     training = _filled_up(kept_training, len(training.labels))
     held_out = _filled_up(kept_held_out, len(held_out.labels))
-    return Guarded(_dataset(training), _dataset(held_out), held_out.keys, has_full_class=True)
+    sides = training.persons, held_out.persons
+    return Guarded(_dataset(training), _dataset(held_out), held_out.keys, has_full_class=True, persons=sides)
 
 
 def _schema_of(examples: Examples, run: SiteRun) -> TableSchema | None:
@@ -138,11 +146,14 @@ def _labelled(examples: Examples, classes: Sequence[str], setup: SiteSetup, note
     values = examples.values[[*labels]]
     indices = np.array([index_of.get(name, _UNKNOWN) for name in names], np.int64)
     # Add the hashes of an example's inputs and of its label, to get one hash of both.
-    return _Part(values, indices, value_keys(values) + text_keys(names))
+    keys = value_keys(values) + text_keys(names)
+    return _Part(values, indices, keys, examples.persons[np.array([*labels])])
 
 
 def _counts(part: _Part, classes: Sequence[str]) -> NDArray[np.int64]:
-    return np.bincount(part.labels[part.labels != _UNKNOWN], minlength=len(classes))
+    """Return the persons of each class."""
+    is_known = part.labels != _UNKNOWN
+    return part.persons[is_known].counts(part.labels[is_known], len(classes))
 
 
 def _of_classes(part: _Part, is_kept: NDArray[np.bool]) -> _Part:
@@ -162,7 +173,8 @@ def _without_full_class(training: _Part, held_out: _Part, setup: SiteSetup) -> G
     """Return blank examples, which only count the site's rows."""
     if setup.code:
         raise PreparationError(f"{setup.data} has none of the run's classes", hint="write the labels as the run does")
-    return Guarded(_blank(training), _blank(held_out), held_out.keys, has_full_class=False)
+    sides = training.persons, held_out.persons
+    return Guarded(_blank(training), _blank(held_out), held_out.keys, has_full_class=False, persons=sides)
 
 
 def _blank(part: _Part) -> DecodedDataset:

@@ -28,7 +28,7 @@ from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.own_code.results import check_update
 from fedbus.tools.sites.code_learner import as_site_problem
-from fedbus.tools.sites.doubts import doubts_of
+from fedbus.tools.sites.doubts import PersonCounts, Reading, doubts_of
 from fedbus.tools.sites.learner import (
     LocalTask,
     SiteLearner,
@@ -182,7 +182,9 @@ class Participant:
         # are means over so many examples that they reveal no single one.
         with_training = self._measured(event, sums.model_copy(update={"training": training}), alone)
         sends_scores = held_out_only.message.sums is not None
-        if sends_scores and self._are_enough(training.examples, "metrics of train"):
+        persons = self._person_counts()
+        count = persons.training if persons else training.examples
+        if sends_scores and self._are_enough(count, "metrics of train"):
             return with_training
         # Only the operator sees the metrics of the training.
         return with_training._replace(message=held_out_only.message)
@@ -215,29 +217,38 @@ class Participant:
         examples = sum(part.examples for part in sums.parts)
         if self._setup.keeps_scores:
             return SiteScores(_without_scores(event, "kept"), score, alone)
-        if not self._are_enough(examples, "scores"):
-            return SiteScores(_without_scores(event, "too_few"), score, alone)
+        persons = self._person_counts()
+        # A person can be in both halves, so the smaller one may decide.
+        count = min(persons.held_out, 2 * persons.smaller_half) if persons else examples
+        if not self._are_enough(count, "scores"):
+            return SiteScores(_without_scores(event, "few_persons" if persons else "too_few"), score, alone)
         event = event.model_copy(update={"examples": examples, "score": score, "alone": alone})
         return SiteScores(SiteEvaluation(event=event, sums=sums), score, alone)
 
-    def _are_enough(self, examples: int, what: str) -> bool:
-        """Return whether means over so many examples may leave the site. The first refusal logs both numbers."""
+    def _person_counts(self) -> PersonCounts | None:
+        """Return the persons behind the site's scores, or None if each example is one."""
+        reading = Reading.of(self.run)
+        return reading.persons if reading else None
+
+    def _are_enough(self, count: int, what: str) -> bool:
+        """Return whether means over so many persons may leave the site. The first refusal logs both numbers."""
         # Scores are sent for each half of the held-out examples, and each half needs `min_count` of them.
         needed = 2 * self._setup.min_count
-        if examples < needed and not self._has_explained_count:
+        if count < needed and not self._has_explained_count:
             self._has_explained_count = True
             # A fit has its estimates without scores, and a rehearsal of one can have hundreds of tiny sites.
             log.log(
                 logging.INFO if self.run.started.config.fit else logging.WARNING,
-                "%s: %s sends no %s: they describe %d examples, and --min-count %d needs %d",
+                "%s: %s sends no %s: they describe %d %s, and --min-count %d needs %d",
                 self.run.started.run,
                 self.run.site,
                 what,
-                examples,
+                count,
+                "persons" if self._person_counts() else "examples",
                 self._setup.min_count,
                 needed,
             )
-        return examples >= needed
+        return count >= needed
 
     def _score(self, sums: UserSums) -> Score:
         return score_of_sums(self.run.started.config, self.run.dataset.classes, sums)

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.dataset import ExampleEntry
 from fedbus.data.examples import Examples, standardise
+from fedbus.data.person_counts import Persons
 from fedbus.data.sites.single_cells import Declared, ReadColumn, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.content import Contents
@@ -44,6 +45,7 @@ class ReadTable:
     contents: Contents
     schema: TableSchema
     columns: Mapping[str, ReadColumn]
+    persons: Persons
 
     def location(self, row: int) -> str:
         """Name the file and a row, for the site's operator."""
@@ -52,10 +54,12 @@ class ReadTable:
 
     def asked(self, fewest: int) -> Iterator[AskedColumn]:
         """Yield each column for the checks of its reading."""
+        table = self.contents.table
+        notation = self.contents.notation
         for declared in _declared_in(self.schema):
             read = self.columns[declared.name]
             answers = answers_in_schema(declared)
-            yield AskedColumn(declared, self.contents.table, self.contents.notation, read, read.values, answers, fewest)
+            yield AskedColumn(declared, table, notation, read, read.values, answers, fewest, self.persons)
 
     def note_invalid_values(self, note: Note) -> None:
         """Pass a sentence on each column with cells that do not fit."""
@@ -112,8 +116,8 @@ class ReadTable:
         return vectors
 
 
-def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: SiteSetup) -> ReadTable:
-    """Read one of the source's tables.
+def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: SiteSetup, persons: Persons) -> ReadTable:
+    """Read one of the source's tables, or some of its rows, which belong to ``persons``.
 
     Raises:
         SiteProblemError: a column is missing, withheld or an id, or most of its cells have another type or unit.
@@ -131,9 +135,10 @@ def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: Sit
     for column in declared:
         table_fit.check_width(table, column)
         columns[column.name] = read_column(column, table, contents.notation)
-        table_fit.check_type(table, column, columns[column.name], setup.min_count)
+        table_fit.check_type(table, column, columns[column.name], setup.min_count, persons)
     filled = tuple(map(_with_fill_value, schema.columns))
-    return ReadTable(contents, schema.model_copy(update={"columns": filled, **contents.notation._asdict()}), columns)
+    own_schema = schema.model_copy(update={"columns": filled, **contents.notation._asdict()})
+    return ReadTable(contents, own_schema, columns, persons)
 
 
 def _declared_in(schema: TableSchema) -> list[Declared]:

@@ -2,7 +2,7 @@
 
 The coordinator can subtract two releases, and the difference describes just the rows that changed between them. If
 these rows are few, that reveals individuals. So ``DataWatch`` does not use new data that differ from an earlier version
-by fewer than ``--min-count`` rows.
+by fewer than ``--min-count`` persons.
 
 The rows' 64-bit fingerprints are stored only after they were hashed with the site's secret ``key``.
 """
@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import lru_cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from zipfile import BadZipFile
 
 import numpy as np
@@ -29,7 +29,7 @@ from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.content_keys import Keys
 from fedbus.data.sites.mapping import new_names
 from fedbus.data.sites.source import SiteSource
-from fedbus.data.sites.versions import compared_columns, differing_rows, version_keys
+from fedbus.data.sites.versions import compared_columns, differing_persons, person_keys, version_keys
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of
 from fedbus.tools.sites.data_files import parsed_data
@@ -40,6 +40,7 @@ RELEASED = ".answered"
 _KEY = "key"
 _KEY_BYTES = 32
 _PARTS = ("data", "held_out")
+_PERSONS = ("data_persons", "held_out_persons")
 
 
 class _Hashed(NamedTuple):
@@ -49,10 +50,12 @@ class _Hashed(NamedTuple):
         columns: the columns from which the hashes are computed.
         parts: the sorted row hashes of the data, and those of separate held-out data (``_PARTS``). If a table lacks
             the columns, its part is an int, the number of its rows.
+        persons: the same with one hash for each person, or None for a part that is not known to have recurring ones.
     """
 
     columns: tuple[str, ...]
     parts: list[Keys | int]
+    persons: list[Keys | int | None]
 
 
 @dataclass
@@ -60,14 +63,16 @@ class ComparedRows:
     """The present version of the data, and the result of comparing it with the earlier ones.
 
     Attributes:
-        too_close: the number of differing rows, for the file of each earlier version that differs by too few.
+        too_close: the difference in words, for the file of each earlier version that differs by too few persons.
+        noun: what the minimum counts, in the plural.
     """
 
     folder: Path
     key: bytes = field(repr=False)
     present: _Hashed
     min_count: int
-    too_close: dict[Path, int]
+    too_close: dict[Path, str]
+    noun: str
 
     def __post_init__(self) -> None:
         # The file is named after the content, so each version is stored only once.
@@ -78,17 +83,17 @@ class ComparedRows:
 
     def objection(self) -> str:
         """Return why the site must not answer on these rows and what to do, or an empty text."""
-        for path, count in self.too_close.items():
+        for path, difference in self.too_close.items():
             try:
                 released = datetime.fromtimestamp(path.stat().st_mtime, UTC)
             except FileNotFoundError:
                 # The site's operator has deleted the record, and so accepted the risk.
                 continue
             return (
-                f"they differ by only {number_of(count, 'rows')} from those on which it answered on "
+                f"they differ by only {difference} from those on which it answered on "
                 f"{released:%Y-%m-%d}, and the difference of two answers would reveal that change. Restore the earlier "
-                f"data, or add, remove or edit at least {self.min_count} rows (--min-count); the site then goes on by "
-                'itself. To correct a few cells, restore the data and join with --map "COLUMN:OLD=NEW". '
+                f"data, or add, remove or edit at least {self.min_count} {self.noun} (--min-count); the site then goes "
+                'on by itself. To correct a few cells, restore the data and join with --map "COLUMN:OLD=NEW". '
                 f"To accept the risk instead, delete {self.folder.absolute()} (the site then also forgets the sets of "
                 "rows of its earlier studies, and cannot compare new plans with them)"
             )
@@ -96,12 +101,16 @@ class ComparedRows:
 
     def remember(self) -> None:
         """Record that the site answers on these rows. Call it before anything about them leaves."""
-        if self._path.exists():
+        persons: dict[str, Any] = {
+            name: keys for name, keys in zip(_PERSONS, self.present.persons, strict=True) if keys is not None
+        }
+        # Earlier versions of fedbus have stored the same rows without their persons.
+        if self._path.exists() and not (persons and _lacks_persons(self._path)):
             return
         write_key(self.folder, self.key)
         data, held_out = self.present.parts
         with replacing(self._path, mode=0o600) as file:
-            np.savez(file, columns=np.array(self.present.columns, str), data=data, held_out=held_out)
+            np.savez(file, columns=np.array(self.present.columns, str), data=data, held_out=held_out, **persons)
 
 
 def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
@@ -125,12 +134,18 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
         now = {}
         for columns in selections:
             now[columns] = [_hashed(keys, key) for keys in version_keys(source, columns)]
+        persons = mapped.persons[: len(source.data)], mapped.persons[len(source.data) :]
+    recur = mapped.persons.recur
     too_close = {}
     for path, version in earlier.items():
-        for count in map(differing_rows, version.parts, now[version.columns]):
+        counts_persons = recur or version.persons[0] is not None
+        for count in map(differing_persons, version.parts, version.persons, now[version.columns], persons):
             if 0 < count < setup.min_count:
-                too_close[path] = count
-    return ComparedRows(folder, key, _Hashed(present_columns, now[present_columns]), setup.min_count, too_close)
+                too_close[path] = number_of(count, "persons" if counts_persons else "rows")
+    rows = now[present_columns]
+    of_persons = [_sorted(keys) if recur else None for keys in map(person_keys, rows, persons)]
+    present = _Hashed(present_columns, [*map(_sorted, rows)], of_persons)
+    return ComparedRows(folder, key, present, setup.min_count, too_close, mapped.persons.noun)
 
 
 def columns_to_compare(unmapped: SiteSource, setup: SiteSetup) -> tuple[str, ...]:
@@ -143,8 +158,12 @@ def columns_to_compare(unmapped: SiteSource, setup: SiteSetup) -> tuple[str, ...
 
 
 def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
-    """Return the sorted ``keyed_hashes``, or a row count unchanged."""
-    return keys if isinstance(keys, int) else np.sort(keyed_hashes(keys, secret))
+    """Return the ``keyed_hashes``, or a row count unchanged."""
+    return keys if isinstance(keys, int) else keyed_hashes(keys, secret)
+
+
+def _sorted(keys: Keys | int) -> Keys | int:
+    return keys if isinstance(keys, int) else np.sort(keys)
 
 
 def keyed_hashes(keys: Keys, secret: bytes) -> Keys:
@@ -192,7 +211,16 @@ def reading_record(folder: Path) -> Iterator[None]:
 
 def _read_version(path: Path) -> _Hashed:
     with np.load(path) as saved:
-        arrays = [saved[name] for name in _PARTS]
-        # A row count is stored as an array without dimensions.
-        parts = [array if array.ndim else int(array) for array in arrays]
-        return _Hashed(tuple(saved["columns"].tolist()), parts)
+        parts = [_keys_in(saved[name]) for name in _PARTS]
+        persons = [_keys_in(saved[name]) if name in saved else None for name in _PERSONS]
+        return _Hashed(tuple(saved["columns"].tolist()), parts, persons)
+
+
+def _keys_in(array: Keys) -> Keys | int:
+    # A count is stored as an array without dimensions.
+    return array if array.ndim else int(array)
+
+
+def _lacks_persons(path: Path) -> bool:
+    with np.load(path) as saved:
+        return _PERSONS[0] not in saved

@@ -18,6 +18,7 @@ from fedbus.bus.process.systems import shell_line
 from fedbus.data.checks.check import check_examples, check_site_table
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
+from fedbus.data.person_counts import Persons
 from fedbus.data.preparing.options import HELD_OUT_SHARE, SourceOptions
 from fedbus.data.sites.known_sides import on_known_sides
 from fedbus.data.sites.source import SiteSource
@@ -25,7 +26,7 @@ from fedbus.data.sites.split import Rows, halves_by_content
 from fedbus.data.tables.content import Contents
 from fedbus.data.wording import Note, number_of
 from fedbus.tools.sites.data_files import OTHER_OPTION, opened_data
-from fedbus.tools.sites.doubts import Reading
+from fedbus.tools.sites.doubts import PersonCounts, Reading
 from fedbus.tools.sites.encoder import Encoder
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.min_count import guarded
@@ -41,13 +42,15 @@ class SiteExamples(NamedTuple):
     Attributes:
         halves: the indices of the held-out examples that select the best round, and of those that measure it. They
             are None if the site has too few to score a model.
-        has_full_class: whether any class has `--min-count` examples. If not, the examples are blank.
+        has_full_class: whether any class has `--min-count` persons. If not, the examples are blank.
+        held_out_persons: the person of each held-out example.
     """
 
     training: DecodedDataset
     held_out: DecodedDataset
     halves: tuple[Rows, Rows] | None
     has_full_class: bool
+    held_out_persons: Persons
 
 
 def read_examples(setup: SiteSetup, run: SiteRun) -> tuple[DecodedDataset, DecodedDataset]:
@@ -63,10 +66,10 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         division = source.divided(recorded_split)
         encoder = Encoder(setup, run, source, note)
         # There is one part for each side: the training examples, and then the held-out ones if there are any.
-        parts = [encoder.examples(part) for part in division.parts()]
+        parts = [*map(encoder.examples, division.parts(), division.persons())]
         findings = (
             *checked_findings(parts, source, setup, run, note),
-            *_invalid_value_findings(encoder.invalid_values, setup),
+            *_invalid_value_findings(encoder, setup),
         )
         split = division.split
         if len(parts) == 2 and _divides_examples(source):
@@ -77,12 +80,13 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         examples = guarded([part for part in parts if len(part)], setup, run, note)
         fingerprint = division.fingerprint()
     keep_split(run, split)
-    keep_findings(run, findings, fingerprint, trains=examples.has_full_class)
+    training_persons, held_out_persons = examples.persons
     if not examples.has_full_class:
         log.warning(
-            "no class has %d training examples, so this site sends empty updates and no scores; to train on its data, "
+            "no class has %d %s, so this site sends empty updates and no scores; to train on its data, "
             "join again with a lower --min-count",
             setup.min_count,
+            f"persons ({training_persons.column})" if training_persons.recur else "training examples",
         )
 
     # Two halves need at least two examples.
@@ -94,23 +98,34 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         halves = halves_of(len(keys), fewest=2)
     else:
         halves = halves_by_content(keys, setup.min_count)
-    return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class)
+    counts = None
+    if training_persons.recur:
+        counts = PersonCounts(
+            training=training_persons.total(len(examples.training.examples)),
+            held_out=held_out_persons.total(len(keys)),
+            smaller_half=min(map(held_out_persons.count, halves or ()), default=0),
+        )
+    keep_findings(run, findings, fingerprint, trains=examples.has_full_class, persons=counts)
+    return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class, held_out_persons)
 
 
-def _invalid_value_findings(invalid_values: Mapping[str, int], setup: SiteSetup) -> Iterator[Finding]:
+def _invalid_value_findings(encoder: Encoder, setup: SiteSetup) -> Iterator[Finding]:
     """Yield a finding for each column in which many cells do not fit. The coordinator must not learn of rare ones."""
-    for name, count in invalid_values.items():
-        if count >= max(1, setup.min_count):
+    for name, count in encoder.invalid_values.items():
+        if encoder.persons_with_invalid_values(name) >= max(1, setup.min_count):
             evidence = f"the run's schema does not fit {number_of(count, 'cells')} of {name}, which count as missing"
             yield Finding(kind="misfits", evidence=evidence, advice=SCHEMA_HINT, column=name)
 
 
-def keep_findings(run: SiteRun, findings: Sequence[Finding], fingerprint: int, *, trains: bool) -> None:
+def keep_findings(
+    run: SiteRun, findings: Sequence[Finding], fingerprint: int, *, trains: bool, persons: PersonCounts | None = None
+) -> None:
     """Log the findings, and keep those that make scores doubtful in the run's folder.
 
     Args:
         fingerprint: a number that changes with the examples.
         trains: whether the site has enough examples of a class to train.
+        persons: None if each example is a person.
     """
     for finding in findings:
         log.warning("%s", finding)
@@ -118,7 +133,7 @@ def keep_findings(run: SiteRun, findings: Sequence[Finding], fingerprint: int, *
     write_atomically(run.own_findings, "".join(f"{finding.evidence}\n" for finding in doubtful).encode())
     kinds = tuple(finding.kind for finding in doubtful)
     # The evidence stays at the site. When it joins the run, it reports only codes that follow from this record.
-    Reading(fingerprint=fingerprint, findings=kinds, trains=trains).write(run)
+    Reading(fingerprint=fingerprint, findings=kinds, trains=trains, persons=persons).write(run)
 
 
 def _divides_examples(source: SiteSource) -> bool:
@@ -143,7 +158,7 @@ def checked_findings(
         contents = source.contents
         if source.whole_table is not None:
             contents = Contents(source.whole_table, contents.notation)
-        found = check_site_table(parts, contents, note)
+        found = check_site_table(parts, contents, source.persons[: len(source.data)], note)
     else:
         # Photos come as a list of files.
         found = check_examples(parts, SourceOptions(gaps="fill"), are_files=isinstance(source.data, list), note=note)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import logging
+
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
 from fedbus.bus.process.server_features import with_server_note
 from fedbus.data import errors
+from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.summary import Summary, summarise
 from fedbus.data.tables.table import Table
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+
+log = logging.getLogger(__name__)
 
 
 def summary_of(setup: SiteSetup) -> bytes:
@@ -19,11 +24,31 @@ def summary_of(setup: SiteSetup) -> bytes:
                 # The lookup raises an error if --allow names a column that the table lacks.
                 source.data.column(name, "--allow")
         summary = summarise(source, setup.min_count, setup.allowed)
+        _note_persons(source, summary)
         # The summary of images has a single column, which counts their labels.
         if summary.data == "images" and not summary.columns[0].count:
             hint = "name a folder that has a folder for each class, or label them first: fedbus data labels run"
             raise errors.PreparationError(f"the images in {setup.data} have no labels", hint=with_server_note(hint))
     return summary_json(summary, setup)
+
+
+def _note_persons(source: SiteSource, summary: Summary) -> None:
+    """Tell the operator if the minimums count persons, and why a summary has no values."""
+    persons = source.persons[: len(source.data)]
+    if not persons.recur:
+        return
+    count = persons.in_words(persons.total(len(source.data)))
+    found = f"{len(source.data):,} examples are those of {count} ({persons.column}), so --min-count counts persons"
+    if summary.has_few_persons:
+        log.warning(
+            "%s. The site needs %d for training, and sends no values or sums until it has them. If %s names no "
+            "persons, rename it in the data",
+            found,
+            summary.min_count,
+            persons.column,
+        )
+    else:
+        log.info("%s", found)
 
 
 def summary_json(summary: Summary, setup: SiteSetup) -> bytes:

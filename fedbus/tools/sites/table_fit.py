@@ -2,7 +2,7 @@
 
 The site does not trust the schema. It refuses a column that it lacks or withholds (``--without``), one with ids or free
 text (unless ``--allow`` names it), and one that it has in another type or unit. Each check raises SiteProblemError. The
-coordinator learns the kind of each refusal, so none of them may depend on a value that only a few rows have.
+coordinator learns the kind of each refusal, so none of them may depend on a value that only a few persons have.
 
 A column's *name* is its spelling in the schema, and its *header* that in the site's table. They match if they are equal
 when ``folded``, which ignores case and blanks.
@@ -18,6 +18,7 @@ import numpy as np
 
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.examples import Examples
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, is_free_text, is_id_column, is_own_text
 from fedbus.data.sites.rare_values import without_outliers
@@ -159,15 +160,16 @@ def check_width(table: Table, column: Declared) -> None:
         raise SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=column.name)
 
 
-def check_type(table: Table, column: Declared, read: ReadColumn, min_count: int) -> None:
+def check_type(table: Table, column: Declared, read: ReadColumn, min_count: int, persons: Persons = EACH_ROW) -> None:
     """Refuse a column of numbers, dates or yes/no values that the table has in another type or unit."""
     if isinstance(column, CategoryColumn | ClassLabel):
         return
     invalid_values = np.flatnonzero(read.is_invalid)
-    if len(invalid_values) > read.fitting and len(invalid_values) >= max(min_count, _FEWEST_INVALID_VALUES):
+    is_mostly_invalid = len(invalid_values) > read.fitting and len(invalid_values) >= _FEWEST_INVALID_VALUES
+    if is_mostly_invalid and persons.count(invalid_values) >= min_count:
         raise _other_type(table, column, read.texts(invalid_values), int(invalid_values[0]))
     if isinstance(column, NumberColumn | ContinuousLabel) and (column.low or column.high):
-        _check_scale(column, read.values, min_count)
+        _check_scale(column, read.values, min_count, persons)
 
 
 def _other_type(table: Table, column: Declared, cells: Counter[str], first_row: int) -> SiteProblemError:
@@ -184,12 +186,12 @@ def _other_type(table: Table, column: Declared, cells: Counter[str], first_row: 
     return SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=name)
 
 
-def _check_scale(column: NumberColumn | ContinuousLabel, values: Floats, min_count: int) -> None:
+def _check_scale(column: NumberColumn | ContinuousLabel, values: Floats, min_count: int, persons: Persons) -> None:
     """Refuse a column whose numbers lie so far from the schema's range that they seem to have another unit."""
     name = column.name
     # `fedbus site schema` compares the scales too, but not those of a site that has joined later. Outliers are left
-    # out, so that a few rows cannot cause the refusal.
-    numbers = without_outliers(values, min_count)
+    # out, so that a few persons cannot cause the refusal.
+    numbers = without_outliers(values, min_count, persons)
     # A column called "hospital", "state" or the like has codes, which are expected to differ between sites.
     if has_other_scale(numbers, column) and not has_region_name(name):
         raise SiteProblemError(

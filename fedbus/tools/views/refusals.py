@@ -124,7 +124,7 @@ def _causes(refusals: Sequence[UserJoined]) -> Iterator[str]:
         assert joined.fit is not None
         for remark in joined.fit.remarks:
             if remark.kind in OBSTACLES:
-                cause = remark.cause(joined.fit.min_count)
+                cause = remark.cause(joined.fit.min_count, counts_persons=joined.fit.counts_persons)
                 rows = f" ({number_of(remark.rows, 'rows')})" if remark.rows else ""
                 sites_by_cause[cause].append(joined.user + rows)
     for cause, sites in sites_by_cause.items():

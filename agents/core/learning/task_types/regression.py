@@ -23,6 +23,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.artifacts.model_specs import ModelFacts, VectorSpec
 from fedbus.artifacts.regression_targets import standardised_estimates, standardised_levels
 from fedbus.data.errors import UserDatasetError
+from fedbus.data.person_counts import EACH_ROW, Persons
 
 _LARGEST_ERROR = MAX_LOSS**0.5
 """Upper limit for the error of one example in standard deviations, so that a diverged model still has a finite loss."""
@@ -78,7 +79,9 @@ class Regression(Vectors):
             halves=scores_of_halves(lambda half: self._score(errors[half], true[half]), len(labels)),
         )
 
-    def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64], minimum: int) -> ScoreSums:
+    def sums(
+        self, outputs: NDArray[np.float32], labels: NDArray[np.int64], minimum: int, persons: Persons = EACH_ROW
+    ) -> ScoreSums:
         """Return the means and counts of one user's examples, from which the server pools the scores of all users.
 
         The means of the labels and of their squares give the pooled variance, which R² needs.
@@ -92,10 +95,10 @@ class Regression(Vectors):
             SQUARED_LABEL: true**2,
         }
         means = {name: float(by_example.mean()) for name, by_example in values.items()}
-        cells = cells_of(self._ranges[labels], self._ranges[self.predictions(outputs)])
+        ranges = self._ranges[labels], self._ranges[self.predictions(outputs)]
         if minimum > 1:
-            return ScoreSums(examples=len(labels), means=means, guarded=guarded_matrix(cells, minimum))
-        return ScoreSums(examples=len(labels), means=means, cells=cells)
+            return ScoreSums(examples=len(labels), means=means, guarded=guarded_matrix(*ranges, minimum, persons))
+        return ScoreSums(examples=len(labels), means=means, cells=cells_of(*ranges))
 
     def _score(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> Score:
         return self._fit(errors, true).score(float((errors**2).mean()))

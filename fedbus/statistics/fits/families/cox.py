@@ -39,12 +39,14 @@ class _Cox(Family):
         return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
 
     def has_small_outcome(self, rows: Rows, minimum: int) -> bool:
-        return bool(are_small(np.bincount(_have_early_event(rows)), minimum).any())
+        return bool(are_small(rows.persons.counts(_have_early_event(rows).astype(np.int64)), minimum).any())
 
     def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
         risks = survival.predicted_risks(self.predictions(model, rows), training, self.predictions(model, training))
         has_event = _have_early_event(rows)
-        return calibration_groups(risks, lambda group: survival.observed_risk(rows[group]), min_count, 0, has_event)
+        return calibration_groups(
+            risks, lambda group: survival.observed_risk(rows[group]), min_count, 0, has_event, rows.persons
+        )
 
     def titles(self, formula: Formula) -> Titles:
         event = formula.outcomes[EVENT].name

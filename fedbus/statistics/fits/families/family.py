@@ -112,7 +112,7 @@ class Family(ABC):
     def score_sums(self, manifest: FitManifest, model: TableModel, rows: Rows, minimum: int) -> ScoreSums | None:
         """Return the sums of the scores, without counts below ``minimum``, or None if the rows allow no score."""
         outputs, labels = outputs_and_labels(manifest, rows, self.predictions(model, rows))
-        return open_task_type(manifest.kind, manifest.model).sums(outputs, labels, minimum)
+        return open_task_type(manifest.kind, manifest.model).sums(outputs, labels, minimum, rows.persons)
 
     def has_small_outcome(self, rows: Rows, minimum: int) -> bool:
         """Return whether so few held-out rows have a class or an event that ``calibration`` leaves out groups."""
@@ -120,7 +120,7 @@ class Family(ABC):
 
     def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
         """Yield the groups of held-out rows. The site's ``training`` rows give the baseline of a stratum."""
-        return calibration_groups(self.predictions(model, rows), mean_of(rows.labels), min_count)
+        return calibration_groups(self.predictions(model, rows), mean_of(rows.labels), min_count, persons=rows.persons)
 
     @abstractmethod
     def titles(self, formula: Formula) -> Titles:

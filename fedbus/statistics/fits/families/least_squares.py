@@ -27,7 +27,7 @@ class _LeastSquares(Family):
         for block, design in basis.blocks(rows):
             terms = least_squares_terms(coefficients @ design, rows.formula.label.standardised(block.labels))
             # Each row has the weight 1, whatever the coefficients are. Predictors of 0 report that no row is extreme.
-            support.add(terms.weights[None], np.zeros((1, len(block))))
+            support.add(terms.weights[None], np.zeros((1, len(block))), block.persons)
             total += Derivatives(terms.deviance, design @ terms.residuals, design @ design.T)
         return total
 

@@ -10,7 +10,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.calibration import calibration_groups, mean_of
 from fedbus.agents.core.learning.integer_sums import Floats, Integers
-from fedbus.agents.core.learning.small_cells import are_shown, are_small
+from fedbus.agents.core.learning.small_cells import are_classes_shown, are_small
 from fedbus.agents.core.schemas.fits import CalibrationGroup
 from fedbus.artifacts.graph_names import LOGITS
 from fedbus.data.tables.schema import ClassLabel, TableSchema
@@ -26,7 +26,7 @@ from fedbus.statistics.fits.row_terms import log_probabilities, logistic_terms, 
 
 
 def _class_counts(rows: Rows) -> Integers:
-    return np.bincount(rows.labels.astype(np.int64), minlength=len(rows.formula.label.levels))
+    return rows.persons.counts(rows.labels.astype(np.int64), len(rows.formula.label.levels))
 
 
 class _Logistic(Family):
@@ -38,7 +38,7 @@ class _Logistic(Family):
         for block, design in basis.blocks(rows):
             predictors = coefficients.reshape(outputs, -1) @ design
             deviance, probabilities, residuals, variances = logistic_terms(predictors, block.labels)
-            support.add(variances, predictors)
+            support.add(variances, predictors, block.persons)
             total.deviance += deviance
             total.gradient += (residuals @ design.T).ravel()
             # A row's weight is p(1 - p) in the block of one class, and -p q in that of two classes with p and q.
@@ -67,10 +67,11 @@ class _Logistic(Family):
         probabilities = np.exp(log_probabilities(model.predictors(rows)))
         # With two classes, the plot of class 0 would only mirror that of class 1.
         classes = [1] if len(probabilities) == 2 else range(len(probabilities))
-        is_shown = are_shown(_class_counts(rows), min_count)
+        is_shown = are_classes_shown(rows.labels.astype(np.int64), len(probabilities), min_count, rows.persons)
         for index in filter(is_shown.__getitem__, classes):
             has_class = rows.labels == index
-            yield from calibration_groups(probabilities[index], mean_of(has_class), min_count, index, has_class)
+            observe = mean_of(has_class)
+            yield from calibration_groups(probabilities[index], observe, min_count, index, has_class, rows.persons)
 
     def titles(self, formula: Formula) -> Titles:
         name = quoted(formula.label.name)

@@ -34,7 +34,7 @@ class Admission(NamedTuple):
 
     Attributes:
         for_scores: the rows behind its scores, also behind those of its model alone.
-        guards_steps: whether each step's sums must come from at least ``--min-count`` of the site's rows.
+        guards_steps: whether each step's sums must come from at least ``--min-count`` of the site's persons.
         unlisted: the rows whose class the schema lacks, if only the masked total may tell of them.
         answer: what the coordinator learns.
         small_cells, invalid_values: sentences with exact counts, for the site's operator.
@@ -107,6 +107,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
             min_count=setup.min_count,
             remarks=tuple(remarks[:MAX_REMARKS]),
             guards_label=is_shared,
+            counts_persons=read.rows.persons.recur,
             asks=True,
             labels=fitting_a_join(read.labels),
         ),
@@ -145,16 +146,17 @@ def _on_invalid_values(
         variable = formula.variables[index]
         # Telling of a rare class that the schema lacks would confirm a guess. It counts as a small cell instead.
         fewest = own_minimum if variable.levels else 1
-        cells = {cell: count for cell, count in invalid.cells.items() if count >= fewest}
+        cells = {cell: count for cell, count in invalid.cells.items() if invalid.persons[cell] >= fewest}
         if not cells:
             continue
         if variable.levels and index in stops and not fit.is_for_estimates:
-            _check_classes(formula, [cell for cell, count in cells.items() if count >= min_count])
+            _check_classes(formula, [cell for cell in cells if invalid.persons[cell] >= min_count])
         rows = sum(cells.values())
+        is_shown = min(rows, read.rows.persons.count(invalid.rows)) >= min_count
         yield Remark(
             kind="misfits" if fit.is_for_estimates and index in stops else "missing_misfits",
             column=variable.name[:LONGEST_NAME],
-            rows=rows if rows >= min_count else None,
+            rows=rows if is_shown else None,
         )
 
 
@@ -177,8 +179,8 @@ def _on_findings(read: ReadRows, fit: TableFit) -> Iterator[Remark]:
 def _on_missing(read: ReadRows, min_count: int) -> Iterator[Remark]:
     """Yield the inputs whose missing values remove most rows. The few complete rows then have many small cells."""
     for variable, values in zip(read.rows.formula.inputs, read.rows.columns, strict=False):
-        missing = int(np.count_nonzero(np.isnan(values)))
-        if missing >= min_count and 2 * missing > len(values):
+        is_missing = np.isnan(values)
+        if 2 * np.count_nonzero(is_missing) > len(values) and read.rows.persons.count(is_missing) >= min_count:
             yield Remark(kind="mostly_gaps", column=variable.name[:LONGEST_NAME])
 
 

@@ -14,7 +14,8 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import MAX_STEPS
-from fedbus.data.sites.rare_values import grouped
+from fedbus.data.person_counts import Persons
+from fedbus.data.sites.ranked import Ranked
 from fedbus.statistics.fits.basis import Basis
 from fedbus.statistics.fits.contributor import Contributor
 from fedbus.statistics.fits.derivatives import Derivatives, packed_length
@@ -102,8 +103,8 @@ class GuardedContributor(Contributor):
             return None
         return projection_of(basis, self.rows, self._merges, self._min_count)
 
-    def _for_grid(self, numbers: Floats) -> Floats:
-        """Move rare numbers to values that enough rows share. This precedes the counting of a histogram."""
+    def _for_grid(self, numbers: Floats, persons: Persons) -> Floats:
+        """Move rare numbers to values that enough persons share. This precedes the counting of a histogram."""
         if self._merges is None or not len(numbers):
             return numbers
-        return grouped(numbers, np.sort(numbers), self._min_count).astype(np.float64)
+        return Ranked.of(numbers, self._min_count, persons).grouped(numbers).astype(np.float64)

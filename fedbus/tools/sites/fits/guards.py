@@ -55,15 +55,15 @@ class StepRecord:
 
 
 def step_objection(support: Support, min_count: int, *, guards_weights: bool) -> str:
-    """Return why a step would single out a few rows, or an empty text."""
+    """Return why a step would single out a few persons, or an empty text."""
     if min_count <= 1:
         return ""
     if guards_weights and support.effective_rows < min_count:
-        return f"its weights rest on {support.effective_rows:.1f} rows, and --min-count is {min_count}"
+        return f"its weights rest on {support.effective_rows:.1f} {support.noun}, and --min-count is {min_count}"
     # A row with an extreme predictor has almost no weight. To isolate a few rows, a hostile model must make many
     # others extreme. An honest model does that only to a few outliers.
     if support.extreme_rows >= min_count:
-        return f"{support.extreme_rows:,} rows have a linear predictor beyond ±{EXTREME_PREDICTOR:g}"
+        return f"{support.extreme_rows:,} {support.noun} have a linear predictor beyond ±{EXTREME_PREDICTOR:g}"
     return ""
 
 

@@ -26,6 +26,7 @@ from fedbus.statistics.fits.local import fitted_alone, without_held_out
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.statistics.fits.shared_minimum import shared_minimum_fit_of
+from fedbus.tools.sites.doubts import PersonCounts
 from fedbus.tools.sites.fits.admission import admission_of
 from fedbus.tools.sites.fits.contributor import GuardedContributor
 from fedbus.tools.sites.fits.guards import check_total
@@ -135,9 +136,11 @@ class FitLearner:
             return "refused_step"
         rows = self.admission.for_scores.held_out
         if not self._allow_score(rows):
-            return "too_few"
+            return "few_persons" if rows.persons.recur else "too_few"
         if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
-            rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
+            sample = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
+            has_few_persons = rows.persons.recur and sample.person_count < 2 * self._minimum_of_scores
+            rows = rows if has_few_persons else sample
         has_seen_held_out = self._fit.is_for_estimates and self.is_included_in(model)
         # A model without a basis or an origin has taken no step yet, so there is no influence to remove.
         if has_seen_held_out and model.basis and model.origin:
@@ -215,6 +218,14 @@ class FitParticipant(Participant):
             return measured
         event = measured.message.event.model_copy(update={"description": description})
         return measured._replace(message=measured.message.model_copy(update={"event": event}))
+
+    def _person_counts(self) -> PersonCounts | None:
+        rows = self.learner.admission.for_scores
+        if not rows.held_out.persons.recur:
+            return None
+        # The scores of a fit have no halves.
+        scored = rows.held_out.person_count
+        return PersonCounts(training=rows.training.person_count, held_out=scored, smaller_half=scored)
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
         """Return the score of a fit on this site's training rows only."""

@@ -10,15 +10,7 @@ from collections.abc import Iterator
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.small_cells import (
-    Mask,
-    dominating,
-    is_nearly_constant,
-    is_small,
-    unusual_count,
-    usual_value,
-)
-from fedbus.data.wording import number_of
+from fedbus.agents.core.learning.small_cells import Mask, dominating, has_few_unusual, is_small, usual_value
 from fedbus.statistics.fits.formula import LABEL, Rows
 from fedbus.tools.sites.fits.small_cells import SmallCell, small_cell
 
@@ -29,41 +21,42 @@ def outlier_cells(rows: Rows, is_offered: Mask, min_count: int) -> list[SmallCel
     for index, outliers in _outliers(rows, is_offered, min_count):
         variable = rows.formula.variables[index]
         example = variable.text(rows.columns[index][outliers[-1]])
-        counts = f"values far beyond all others, such as {example}, in {number_of(len(outliers), 'rows')}"
+        persons = rows.persons.in_words(rows.persons.count(outliers))
+        counts = f"values far beyond all others, such as {example}, in {persons}"
         cells.append(small_cell("outliers", variable, counts))
     return cells
 
 
 def capped(rows: Rows, is_offered: Mask, min_count: int) -> tuple[Rows, frozenset[int]]:
     """Return a copy in which each outlier has the nearest other number, and the indices of the changed variables."""
-    columns = rows.columns.copy()
+    copy = rows.copy()
     changed = set()
     for index, outliers in _outliers(rows, is_offered, min_count):
-        values = columns[index]
+        values = copy.columns[index]
         is_usual = is_offered.copy()
         is_usual[outliers] = False
         values[outliers] = values[outliers].clip(np.nanmin(values[is_usual]), np.nanmax(values[is_usual]))
         changed.add(index)
-    return Rows(rows.formula, columns), frozenset(changed)
+    return copy, frozenset(changed)
 
 
 def with_usual_label(rows: Rows, is_offered: Mask, min_count: int) -> tuple[Rows, frozenset[int]]:
-    """Return what ``capped`` does, for a continuous outcome that differs from its usual value in only a few rows."""
+    """Return what ``capped`` does, for a continuous outcome in which only a few persons differ from the rest."""
     labels = rows.labels[is_offered]
-    if rows.formula.label.levels or not is_nearly_constant(len(labels), unusual_count(labels), min_count):
+    if rows.formula.label.levels or not has_few_unusual(labels, min_count, rows.persons[is_offered]):
         return rows, frozenset()
     index = rows.formula.index_of(LABEL)
-    columns = rows.columns.copy()
-    columns[index][is_offered] = usual_value(labels)
-    return Rows(rows.formula, columns), frozenset({index})
+    copy = rows.copy()
+    copy.columns[index][is_offered] = usual_value(labels)
+    return copy, frozenset({index})
 
 
 def _outliers(rows: Rows, is_offered: Mask, min_count: int) -> Iterator[tuple[int, NDArray[np.intp]]]:
-    """Yield the index of each number with a few dominating rows, and these rows with the farthest last."""
+    """Yield the index of each number that a few persons dominate, and their rows with the farthest last."""
     for index, (variable, values) in enumerate(zip(rows.formula.variables, rows.columns, strict=True)):
         if variable.levels or variable.is_yes_no:
             continue
         filled = np.flatnonzero(is_offered & ~np.isnan(values))
         outliers = filled[dominating(values[filled])]
-        if is_small(len(outliers), min_count):
+        if is_small(rows.persons.count(outliers), min_count):
             yield index, outliers

@@ -16,7 +16,8 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.data.sites.rare_values import grouped
+from fedbus.data.person_counts import Persons
+from fedbus.data.sites.ranked import Ranked
 from fedbus.statistics.fits.basis import Basis, Curve, Levels
 from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.formula import Rows, Variable
@@ -88,7 +89,7 @@ class _OwnTerm(ABC):
 def projection_of(basis: Basis, rows: Rows, merges: Mapping[int, LevelMerge], min_count: int) -> Projection:
     """Return the projection for rows whose rare categories have ``merges``, by input.
 
-    It has at most one column for every ``ROWS_PER_PARAMETER`` rows. To get there, the finest curves lose knots. If
+    It has at most one column for every ``ROWS_PER_PARAMETER`` persons. To get there, the finest curves lose knots. If
     straight lines are still too many, the widest inputs count with their mean in all rows.
     """
     terms: dict[int, _OwnTerm] = {}
@@ -99,10 +100,11 @@ def projection_of(basis: Basis, rows: Rows, merges: Mapping[int, LevelMerge], mi
             terms[term.input] = _OwnLevels(term, variable, values, merges.get(term.input), min_count)
         else:
             assert isinstance(term, Curve)
-            terms[term.input] = _OwnCurve(term, values, min_count)
+            terms[term.input] = _OwnCurve(term, values, min_count, rows.persons)
     curves = [term for term in terms.values() if isinstance(term, _OwnCurve)]
     kept = set(terms)
-    while 1 + sum(terms[index].parameters for index in kept) > len(rows) // ROWS_PER_PARAMETER and kept:
+    most_columns = rows.person_count // ROWS_PER_PARAMETER
+    while 1 + sum(terms[index].parameters for index in kept) > most_columns and kept:
         finest = max(curves, key=lambda curve: len(curve.inner), default=None)
         if finest and finest.inner:
             finest.skip_weakest_inner()
@@ -196,19 +198,22 @@ class _OwnLevels(_OwnTerm):
 
 
 class _OwnCurve(_OwnTerm):
-    """Skips the knots that have too few rows. Between the others, it is a straight line over the knots' indices.
+    """Skips the knots that have too few persons. Between the others, it is a straight line over the knots' indices.
 
     Empty knots are skipped too, so the result does not tell whether a row lies at a chosen knot.
     """
 
-    def __init__(self, term: Curve, values: Floats, min_count: int) -> None:
+    def __init__(self, term: Curve, values: Floats, min_count: int, persons: Persons) -> None:
         self._term = term
         self._min_count = min_count
-        self._ranked = np.sort(values[~np.isnan(values)])
+        is_filled = ~np.isnan(values)
+        self._groups = Ranked.of(values[is_filled], min_count, persons[is_filled])
+        self._ranked: Floats = self._groups.numbers.astype(np.float64, copy=False)
         self._has_missing = len(self._ranked) < len(values)
         numbers, self._counts = np.unique(self._ranked, return_counts=True)
         self._below, self._above, self._upper = term.neighbours(numbers)
         self._products = self._products_of(numbers, self._counts.astype(np.float64))
+        self._by_person = _CurveOfPersons(term, self._groups) if persons.recur and len(numbers) else None
         self._used = list(range(len(term.knots)))
         self._skip_rare()
 
@@ -256,7 +261,7 @@ class _OwnCurve(_OwnTerm):
         if not rows:
             return products
         # Rows lie at the median of their group, apart from a few that lead evenly to the next group's median.
-        medians, sizes = np.unique(grouped(self._ranked, self._ranked, self._min_count), return_counts=True)
+        medians, sizes = np.unique(self._groups.grouped(self._ranked), return_counts=True)
         ends = sizes.cumsum()
         margins = np.minimum(self._min_count, sizes) / 2
         ranks = np.column_stack([ends - sizes + margins, ends - margins]).ravel()
@@ -281,27 +286,28 @@ class _OwnCurve(_OwnTerm):
         return np.array([np.interp(indices, self._used, heights) for heights in np.eye(len(self._used))])
 
     def _support(self) -> Floats:
-        """Return the effective number of rows of each used knot, which is near 1 if a single row dominates."""
+        """Return the effective number of persons of each used knot, which is near 1 if a single one dominates."""
         lines = self._lines()
         products = lines @ self._products @ lines.T
-        return effective_count(products.sum(axis=1), products.diagonal())
+        squares = lines @ self._by_person.products @ lines.T if self._by_person else products
+        return effective_count(products.sum(axis=1), squares.diagonal())
 
     def _skip_rare(self) -> None:
         while len(self._used) > 1 and (position := self._rare_knot()) is not None:
             del self._used[position]
 
     def _rare_knot(self) -> int | None:
-        """Return the position in ``_used`` of a knot that rests on too few rows, or None if all have enough."""
+        """Return the position in ``_used`` of a knot that rests on too few persons, or None if all have enough."""
         support = self._support()
         if support.min() < self._min_count - _ROUNDING:
             return int(support.argmin())
         return self._isolating_knot()
 
     def _isolating_knot(self) -> int | None:
-        """Return a knot that, combined with others, sets a few neighbouring rows apart.
+        """Return a knot that, combined with others, sets a few neighbouring persons apart.
 
         Rows that have a combination of columns to themselves have leverages that add up to 1 or more. In a group of
-        ``min_count`` equal rows, each has the leverage 1 / ``min_count``.
+        ``min_count`` equal rows, each has the leverage 1 / ``min_count``. A person has the sum of their rows'.
         """
         few = self._min_count - 1
         lines = self._lines()
@@ -311,11 +317,42 @@ class _OwnCurve(_OwnTerm):
         leverages = lower**2 * inverse[below, below] + upper**2 * inverse[above, above]
         leverages += 2 * lower * upper * inverse[below, above]
         number_of_row = np.repeat(np.arange(len(leverages)), np.minimum(self._counts, few))
-        running = np.append(0, leverages[number_of_row].cumsum())
+        of_persons = leverages[number_of_row]
+        if self._by_person:
+            of_persons = self._by_person.sums(leverages.repeat(self._counts))
+        running = np.append(0, of_persons.cumsum())
         of_windows = running[few:] - running[:-few]
         first = int(of_windows.argmax())
         if of_windows[first] <= few / self._min_count + _ROUNDING:
             return None
-        window = number_of_row[first : first + few]
-        weights = lines[:, below[window]] @ lower[window] + lines[:, above[window]] @ upper[window]
+        if self._by_person:
+            weights = lines @ self._by_person.weights[first : first + few].sum(axis=0)
+        else:
+            window = number_of_row[first : first + few]
+            weights = lines[:, below[window]] @ lower[window] + lines[:, above[window]] @ upper[window]
         return int((weights / (lines @ self._products.sum(axis=1))).argmax())
+
+
+class _CurveOfPersons:
+    """Adds up the rows of each person on a curve. The persons are in the order of their mean numbers.
+
+    Attributes:
+        weights: with which each person lies at each knot, [persons, knots].
+        products: their sums of products, [knots, knots].
+    """
+
+    def __init__(self, term: Curve, ranked: Ranked) -> None:
+        _, owners, rows = np.unique(ranked.persons.owners(), return_inverse=True, return_counts=True)
+        means = np.bincount(owners, ranked.numbers) / rows
+        self._owners = np.argsort(np.argsort(means))[owners]
+        knots = len(term.knots)
+        below, above, upper = term.neighbours(ranked.numbers.astype(np.float64, copy=False))
+        cells = self._owners * knots
+        size = len(rows) * knots
+        weights = np.bincount(cells + below, 1 - upper, size) + np.bincount(cells + above, upper, size)
+        self.weights = weights.reshape(-1, knots)
+        self.products = self.weights.T @ self.weights
+
+    def sums(self, of_rows: Floats) -> Floats:
+        """Return each person's sum of these values of the ranked rows."""
+        return np.bincount(self._owners, of_rows).astype(np.float64)

@@ -11,7 +11,8 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.data.sites.rare_values import grouped
+from fedbus.data.person_counts import Persons
+from fedbus.data.sites.ranked import Ranked
 from fedbus.data.sites.summary import FEW_VALUES
 from fedbus.statistics.fits.formula import Rows, Variable
 from fedbus.statistics.fits.merging_additive import LevelMerge
@@ -32,15 +33,15 @@ class Merged(NamedTuple):
 
 
 def merge_rare_values(training: Rows, held_out: Rows, min_count: int) -> Merged:
-    """Merge the values that fewer than ``min_count`` training rows have, in both parts."""
+    """Merge the values that fewer than ``min_count`` persons have in the training rows, in both parts."""
     formula = training.formula
-    merged = Merged(Rows(formula, training.columns.copy()), Rows(formula, held_out.columns.copy()), {}, set())
+    merged = Merged(training.copy(), held_out.copy(), {}, set())
     for index, variable in enumerate(formula.inputs):
         values = merged.training.columns[index]
         scored = merged.held_out.columns[index]
         if variable.levels:
             _merge_levels(merged, index, variable, min_count)
-        elif _merge_missing(values, scored, min_count):
+        elif _merge_missing(values, scored, min_count, training.persons):
             merged.changed.add(index)
     return merged
 
@@ -50,12 +51,13 @@ def with_grouped_numbers(rows: Rows, training: Rows, min_count: int) -> Rows:
 
     Such a number is like a category: the column's sum would show how many rows have it.
     """
-    copy = Rows(rows.formula, rows.columns.copy())
+    copy = rows.copy()
     for variable, values, deciding in zip(rows.formula.inputs, copy.columns, training.columns, strict=False):
-        ranked = np.sort(deciding[~np.isnan(deciding)])
-        if not variable.levels and 0 < len(np.unique(ranked)) <= FEW_VALUES:
+        decides = ~np.isnan(deciding)
+        if not variable.levels and 0 < len(np.unique(deciding[decides])) <= FEW_VALUES:
+            ranked = Ranked.of(deciding[decides], min_count, training.persons[decides])
             is_filled = ~np.isnan(values)
-            values[is_filled] = grouped(values[is_filled], ranked, min_count)
+            values[is_filled] = ranked.grouped(values[is_filled])
     return copy
 
 
@@ -64,11 +66,12 @@ def _merge_levels(merged: Merged, index: int, variable: Variable, min_count: int
     other = missing_level - 1
     values = merged.training.columns[index]
     codes = variable.codes(values)
-    counts = np.bincount(codes, minlength=missing_level + 1).astype(np.float64)
+    persons = merged.training.persons
+    counts = persons.counts(codes, missing_level + 1).astype(np.float64)
     # "Other" has about the average effect, which predicts a rare word better than any frequent category does.
     scored = merged.held_out.columns[index]
     scored[counts[variable.codes(scored)] < min_count] = other
-    merge = LevelMerge.of(counts, min_count)
+    merge = LevelMerge.of(counts, min_count, lambda levels: persons.count(levels[codes]))
     if merge is None:
         return
     values[merge.is_rare[codes]] = np.nan if merge.host == missing_level else merge.host
@@ -80,14 +83,14 @@ def _merge_levels(merged: Merged, index: int, variable: Variable, min_count: int
         merged.changed.add(index)
 
 
-def _merge_missing(values: Floats, scored: Floats, min_count: int) -> bool:
+def _merge_missing(values: Floats, scored: Floats, min_count: int, persons: Persons) -> bool:
     """Impute rare missing values with the median, or blank rare numbers. Return whether a training row has changed."""
     is_missing = np.isnan(values)
     missing = int(np.count_nonzero(is_missing))
-    if len(values) - missing < min_count:
+    if persons.count(~is_missing) < min_count:
         values[:] = scored[:] = np.nan
         return missing < len(values)
-    if missing >= min_count:
+    if persons.count(is_missing) >= min_count:
         return False
     if missing or np.isnan(scored).any():
         median = np.quantile(values[~is_missing], 0.5, method="higher")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -15,8 +16,10 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import LARGEST_TOTAL
 from fedbus.agents.core.schemas.fits import CodedLabels
+from fedbus.data.checks.survey import numbered
 from fedbus.data.class_names import as_classes
 from fedbus.data.findings import POOR_INPUTS, Finding
+from fedbus.data.person_counts import Persons, joined_persons
 from fedbus.data.sites.single_cells import ReadColumn, class_key, own_word_key, word_key
 from fedbus.data.sites.source import Division, SiteSource
 from fedbus.data.tables.table import Cells, Table, as_text
@@ -49,11 +52,13 @@ class InvalidCells(NamedTuple):
     Attributes:
         rows: whether each of ``ReadRows.rows`` has such a cell.
         cells: how many rows have each of them.
+        persons: how many persons have each of them.
         location: the file and the first such row in it, for the site's operator.
     """
 
     rows: NDArray[np.bool]
     cells: Counter[str]
+    persons: Counter[str]
     location: str
 
 
@@ -125,13 +130,14 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
     assert schema is not None
     assert isinstance(source.data, Table)
     training, held_out = division.rows()
-    table = read_table(source.data, schema, source, setup)
+    table = read_table(source.data, schema, source, setup, source.persons[: len(source.data)])
     write_own_schema(setup, run, source, table.schema)
     run.check()
     parts = [_Part(table, np.concatenate([training, held_out]))]
     sides = [_Part(table, training), _Part(table, held_out)]
     if isinstance(source.held_out, Table):
-        parts.append(_Part(read_table(source.held_out, schema, source, setup), np.arange(len(source.held_out))))
+        separate = read_table(source.held_out, schema, source, setup, source.persons[len(source.data) :])
+        parts.append(_Part(separate, np.arange(len(source.held_out))))
         sides = parts
     examples = [side.table.examples(_checked_rows(side), run.dataset.scaling) for side in sides]
     findings = checked_findings([*filter(len, examples)], source, setup, run, note) if len(examples[0]) else ()
@@ -161,7 +167,7 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
     asked = [column for part in parts for column in part.table.asked(fewest)]
     questions = tuple((column.declared.name, found) for column in asked for found in open_questions(column))
     labels = tuple(label for column in table.asked(fewest) for label in coded_labels(column, setup, run))
-    rows = Rows(formula, columns)
+    rows = Rows(formula, columns, joined_persons([part.table.persons[part.rows] for part in parts]))
     return ReadRows(
         rows, len(training), words, invalid_values, findings, origin=origin, questions=questions, labels=labels
     )
@@ -212,18 +218,29 @@ def _invalid_cells(columns: Sequence[ReadColumn], parts: Sequence[_Part]) -> Inv
     masks = []
     cells = Counter[str]()
     locations: list[str] = []
+    texts: list[str] = []
+    owners = []
     for column, part in zip(columns, parts, strict=True):
         masks.append(column.is_invalid[part.rows])
         rows = np.flatnonzero(column.is_invalid)
         cells += column.texts(rows)
+        if part.table.persons.recur:
+            texts += column.each_text(rows)
+            owners.append(part.table.persons[rows])
         locations += map(part.table.location, rows[:1].tolist())
-    return InvalidCells(np.concatenate(masks), cells, locations[0])
+    persons = _persons_by_text(texts, joined_persons(owners)) if owners else cells
+    return InvalidCells(np.concatenate(masks), cells, persons, locations[0])
+
+
+def _persons_by_text(texts: Sequence[str], persons: Persons) -> Counter[str]:
+    codes, distinct = numbered(texts)
+    return Counter(dict(zip(distinct, persons.counts(codes).tolist(), strict=True)))
 
 
 def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: Formula, note: Note) -> ReadRows:
     """Restore the rows of ``fedbus data prepare``, which no longer has the original cells."""
     encoder = Encoder(setup, run, division.source, note)
-    parts = [encoder.examples(part) for part in division.parts()]
+    parts = [*map(encoder.examples, division.parts(), division.persons())]
     prepared = PreparedRows(run.dataset)
     labels = as_classes([entry.label or "" for part in parts for entry in part.entries], run.dataset.classes)
     index_of = {name: index for index, name in enumerate(dict.fromkeys([*run.dataset.classes, *labels]))}
@@ -231,6 +248,7 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: 
     is_unlisted = indices >= len(run.dataset.classes)
     values = np.concatenate([part.values for part in parts])
     rows = prepared.rows(values, np.where(is_unlisted, 0, indices))
+    rows = replace(rows, persons=joined_persons([part.persons for part in parts]))
     rows.labels[is_unlisted] = np.nan
 
     words = {
@@ -243,7 +261,8 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: 
         words[label_index] = indices.astype(np.int32)
     invalid_values = {}
     if is_unlisted.any():
-        unlisted = Counter(labels[row] for row in np.flatnonzero(is_unlisted).tolist())
-        invalid_values[label_index] = InvalidCells(is_unlisted, unlisted, str(setup.data))
+        unlisted = [labels[row] for row in np.flatnonzero(is_unlisted).tolist()]
+        persons = _persons_by_text(unlisted, rows.persons[is_unlisted])
+        invalid_values[label_index] = InvalidCells(is_unlisted, Counter(unlisted), persons, str(setup.data))
     findings = checked_findings(parts, division.source, setup, run, note)
     return ReadRows(rows, len(parts[0]), words, invalid_values, findings, prepared.are_exact(values))

@@ -23,7 +23,7 @@ from fedbus.tools.sites.fits.small_cells import have_rare_word
 class Shortage(NamedTuple):
     """Why a site sends no sums for an additive model: a code for the coordinator, and a message for its operator."""
 
-    code: Literal["few_rows", "few_cases"]
+    code: Literal["few_rows", "few_cases", "few_persons"]
     message: str
 
 
@@ -62,12 +62,12 @@ def are_offered(read: ReadRows, fit: TableFit) -> Mask:
 
 
 def have_rare_class(read: ReadRows, fit: TableFit, min_count: int) -> Mask:
-    """Return for each row whether fewer than ``min_count`` offered rows have its class, listed or not."""
+    """Return for each row whether fewer than ``min_count`` persons have its class in the offered rows."""
     formula = read.rows.formula
     if not formula.label.levels:
         return np.zeros(len(read.rows), bool)
     words = read.words[formula.index_of(LABEL)]
-    return np.asarray((words >= 0) & have_rare_word(words, are_offered(read, fit), min_count))
+    return np.asarray((words >= 0) & have_rare_word(words, are_offered(read, fit), min_count, read.rows.persons))
 
 
 def exact_rows(read: ReadRows, fit: TableFit, min_count: int = 1) -> SiteRows:
@@ -103,7 +103,7 @@ def guarded_rows(read: ReadRows, fit: TableFit, min_count: int) -> SiteRows:
         incomplete=read.rows[~is_usable & ~has_rare_class],
         merged=frozenset(changed),
         merges=merges,
-        shortage=_shortage(len(training), int(np.count_nonzero(is_offered)), min_count),
+        shortage=_shortage(training, read.rows.persons.count(is_offered), min_count),
     )
 
 
@@ -119,9 +119,14 @@ def _divided(read: ReadRows, fit: TableFit, is_kept: Mask) -> SiteRows:
     return SiteRows(used, used, kept[:training], kept[training:], incomplete=kept[:0])
 
 
-def _shortage(used: int, offered: int, min_count: int) -> Shortage | None:
+def _shortage(training: Rows, offered: int, min_count: int) -> Shortage | None:
     """Return why the rows are too few to send sums, if they are. ``offered`` also counts those of rare classes."""
     needed = 2 * min_count
+    used = training.person_count
+    persons = training.persons
+    if persons.recur and used < needed:
+        found = f"{persons.in_words(used)} ({persons.column}) in classes with {min_count} persons"
+        return Shortage("few_persons", f"the training rows have {found}, and the site needs {needed}")
     if offered < needed:
         return Shortage("few_rows", f"this site has {number_of(offered, 'training rows')}, and needs {needed}")
     if used < needed:

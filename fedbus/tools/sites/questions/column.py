@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.sites.single_cells import Declared, Floats, ReadColumn
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.questions import WORDINGS, Question
@@ -54,7 +55,7 @@ class AskedColumn:
 
     Attributes:
         values: those of ``read``, without the ones that the analyst has declared missing.
-        fewest: the rows that a listed word needs to raise a question. With fewer, that would confirm a guess.
+        fewest: the persons that a listed word needs to raise a question. With fewer, that would confirm a guess.
     """
 
     declared: Declared
@@ -64,6 +65,7 @@ class AskedColumn:
     values: Floats
     answers: Answers = field(default_factory=Answers)
     fewest: int = 1
+    persons: Persons = EACH_ROW
 
     @property
     def texts(self) -> list[str]:

@@ -30,7 +30,7 @@ class _Used(NamedTuple):
 
     label: ValueLabel
     value: float
-    rows: int
+    persons: int
 
     @property
     def text(self) -> str:
@@ -53,7 +53,7 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
 def coded_labels(column: AskedColumn, setup: SiteSetup, run: SiteRun) -> list[CodedLabels]:
     """Return what the coordinator needs to find a label that another site gives another code. Rare ones stay here."""
     min_count = 1 if run.has_approved_small_cells else setup.min_count
-    used = [use for use in _read_by_code(column) if use.rows >= min_count]
+    used = [use for use in _read_by_code(column) if use.persons >= min_count]
     # With a shared minimum, a label that is left out would show which cell is small here.
     if used and setup.shares_min_count_in(run.started.config) and len(used) < len(_all_labels(column)):
         return []
@@ -79,10 +79,12 @@ def _used(column: AskedColumn) -> list[_Used]:
         return []
     cells = cells_of(column.table, column.declared.name)
     levels = len(names_listed(column.declared)) or np.inf
+    is_filled = cells.codes >= 0
+    persons = column.persons[is_filled].counts(cells.codes[is_filled], len(cells.values))
     used = []
     for index, label in enumerate(map(labels.find, cells.values)):
         if label and (value := float(column.values[cells.first_row(index)])) < levels:
-            used.append(_Used(label, value, int(cells.counts[index])))
+            used.append(_Used(label, value, int(persons[index])))
     return used
 
 
@@ -99,7 +101,7 @@ def _contradicts(use: _Used, column: AskedColumn) -> bool:
         name = column.declared.name
         return not (names_opposite_of_event(name) or may_name_opposite_of_event(name))
     named_so = [value for value, name in column.answers.names.items() if meaning_of(name) == meaning_of(use.text)]
-    return use.rows >= column.fewest and bool(named_so) and use.value not in named_so
+    return use.persons >= column.fewest and bool(named_so) and use.value not in named_so
 
 
 def _apart_from_measurements(used: list[_Used], column: AskedColumn) -> list[str]:

@@ -25,7 +25,7 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
     """Yield the questions about the categories or classes of a column."""
     names = names_listed(column.declared)
     by_level = _spellings_by_level(column, len(names)) if names else {}
-    by_level = {level: rows for level, rows in by_level.items() if rows.total() >= column.fewest}
+    by_level = {level: rows for level, rows in by_level.items() if _is_frequent(column, level, rows.total())}
     has_decimal_codes = any("." in plain_label(name) for name in names)
     has_known_words = _are_known(names)
     for level, rows in by_level.items():
@@ -34,6 +34,11 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
         loses_zeros = has_decimal_codes and len(rows) > 1 and _is_long_code(names[level])
         if loses_zeros or _loses_case(rows, names[level], has_known_words=has_known_words):
             yield OpenQuestion("spellings", [*rows])
+
+
+def _is_frequent(column: AskedColumn, level: int, rows: int) -> bool:
+    may_be_few = column.persons.recur and rows < column.fewest * column.persons.most_rows
+    return (column.persons.count(column.values == level) if may_be_few else rows) >= column.fewest
 
 
 def _spellings_by_level(column: AskedColumn, levels: int) -> Mapping[int, Counter[str]]:

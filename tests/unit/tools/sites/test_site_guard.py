@@ -88,7 +88,7 @@ def test_listed_ids_give_exact_rows_only_if_the_site_switches_its_guard_off() ->
     # A site that has no class with ten rows takes part, but its update is empty.
     learner, base, task = learner_of(replace(lyon, min_count=13), Path("own"), has_control=True)
     assert not learner.train(base, task).delta.any()
-    assert (learner.sizes, learner.evaluate(base, task)) == ((24, 24), "too_few")
+    assert (learner.sizes, learner.evaluate(base, task)) == ((24, 24), "few_persons")
 
 
 SECRETS = patients().assign(
