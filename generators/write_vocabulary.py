@@ -22,7 +22,7 @@ from fedbus.data.sites.personal.vocabulary import FILE, words_in
 
 DICTIONARY = Path("/usr/share/dict/american-english")
 USUAL_FAMILY_NAMES = 5_000
-"""Only so many of the census's family names count if they are ordinary words too. The rare ones include "Heart"."""
+"""Only so many of the census's family names count if they are ordinary words or regions too. The rare ones include "Heart"."""
 USUAL_GIVEN_NAMES = 500
 """The same for each sex's given names, of which the rare ones include "Honey" and "Season"."""
 PLACES = "cities|city_names|countries|states|provinces|regions|counties|cantons|prefectures|departments"
@@ -50,9 +50,9 @@ def of_faker(provider: str, attributes: str) -> Iterator[str]:
                 yield from texts_in(value)
 
 
-def of_mimesis(subject: str, *keys: str) -> Iterator[str]:
-    """Yield the texts of all locales under some keys."""
-    for file in Path(str(resources.files("mimesis.datasets"))).glob(f"*/{subject}.json"):
+def of_mimesis(subject: str, *keys: str, locales: str = "*") -> Iterator[str]:
+    """Yield the texts under some keys."""
+    for file in Path(str(resources.files("mimesis.datasets"))).glob(f"{locales}/{subject}.json"):
         content = json.loads(file.read_bytes())
         yield from texts_in([content.get(key) for key in keys])
 
@@ -74,8 +74,12 @@ def main() -> None:
     women, men, families = map(of_census, ("dist.female.first", "dist.male.first", "dist.all.last"))
     given = words_of([*women, *men, *of_faker("person", r"(first|middle)_.*name.*"), *of_mimesis("person", "names")])
     family = words_of([*families, *of_faker("person", r".*last_.*name.*"), *of_mimesis("person", "surnames")])
-    given -= english - words_of([*women[:USUAL_GIVEN_NAMES], *men[:USUAL_GIVEN_NAMES]])
-    family -= english - words_of(families[:USUAL_FAMILY_NAMES])
+    regions = of_mimesis("address", "country", "state", locales="en")
+    peoples = of_mimesis("person", "language", "nationality", locales="en")
+    no_names = english | words_of(text for text in (*regions, *peoples) if text.isalpha())
+    no_names |= words_of(of_mimesis("address", "continent", locales="en"))
+    given -= no_names - words_of([*women[:USUAL_GIVEN_NAMES], *men[:USUAL_GIVEN_NAMES]])
+    family -= no_names - words_of(families[:USUAL_FAMILY_NAMES])
     others = [*of_mimesis("text", "answers", "level"), *of_mimesis("person", "gender", "occupation")]
     proper = [
         *of_faker("address", PLACES),

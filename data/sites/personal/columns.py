@@ -74,7 +74,6 @@ class Personal(StrEnum):
 _UNMISTAKABLE: dict[Personal, Callable[[str], bool]] = {
     Personal.EMAILS: contacts.has_email,
     Personal.PHONES: contacts.has_phone,
-    Personal.ADDRESSES: contacts.has_address,
 }
 
 
@@ -135,7 +134,7 @@ def kind_of_values(header: str, values: Values, fewest_rows: int = 0) -> Persona
             return kind
     if are_enough(_bare_phones(values, topics)):
         return Personal.PHONES
-    if Topic.ADDRESS in topics and are_enough(_bare_addresses(values)):
+    if are_enough(_addresses(values, topics, fewest_rows)):
         return Personal.ADDRESSES
     names = _names(values, topics, fewest_rows)
     if not are_enough(names):
@@ -172,6 +171,14 @@ def _are_times(numbers: list[str]) -> bool:
     # Times that span years would also fill the gaps between these prefixes.
     spans_years = len({number[:2] for number in numbers}) > 1
     return not (spans_years and all(map(_GERMAN_MOBILE.fullmatch, numbers)))
+
+
+def _addresses(values: Values, topics: set[Topic], fewest_rows: int) -> set[str]:
+    """Return the values that are addresses. A few rare ones may be chance, as among the titles of films."""
+    sure = {*filter(contacts.has_address, values)}
+    if len(sure) < _FEW * len(values):
+        sure = {value for value in sure if values[value] >= fewest_rows}
+    return sure | _bare_addresses(values) if Topic.ADDRESS in topics else sure
 
 
 def _bare_addresses(values: Values) -> set[str]:

@@ -42,10 +42,9 @@ def _any_of(words: str) -> str:
 
 _HOUSE = r"\d{1,5}[a-z]?(?:[/-]\d{1,4}[a-z]?)?"
 _WORD = r"[^\W\d_]+[.-]?"
-_STREET_LAST = _any_of(
-    "street st road rd avenue ave lane ln drive boulevard blvd court ct place terrace crescent close way square "
-    "highway hwy parkway pkwy circle trail gardens grove mews alley plaza marg nagar"
-)
+_STREET_LAST = _any_of("street st road rd avenue ave lane ln boulevard blvd crescent hwy parkway pkwy mews marg nagar")
+_MAY_BE_STREET_LAST = _any_of("drive court ct place terrace close way square highway circle trail gardens grove plaza")
+"""These need a number with two digits, unlike the answer "1 Very close"."""
 _AFTER_NUMBER = _any_of("rue avenue av boulevard bd chemin impasse allée quai place route calle rua đường jalan")
 _STREET_FIRST = _any_of(
     "rue avenue av avda avenida boulevard bd chemin impasse allée quai calle carrer carrera camino paseo plaza pasaje "
@@ -53,23 +52,27 @@ _STREET_FIRST = _any_of(
     "ул улица пр проспект пер вул вулиця οδός λεωφόρος"
 )
 _STREET_ENDING = _any_of(
-    "straße str gasse weg allee platz damm ufer straat laan plein gracht kade dijk singel gatan vägen gränd gata gade "
-    "vej veien vegen katu kuja utca út útja körút ulica cesta sokak sok sk caddesi cad"
+    "straße str gasse weg allee straat laan plein gracht dijk singel gatan vägen gränd gata vej veien vegen katu kuja"
 )
+_MAY_BE_STREET_ENDING = _any_of("platz damm ufer kade gade")
+"""Without a header or a postcode, these are too often ordinary words, as in "Arbeitsplatz 2"."""
+_STREET_APART = _any_of("utca út útja körút ulica cesta sokak sok sk caddesi cad")
 _UNITS = _any_of(
-    "mg ml g kg mcg mm cm m km h min day days week weeks month months year years hour hours x lane way wheel"
+    "mg ml g kg mcg mm cm m km h min day days week weeks month months year years hour hours x gb tb lane way wheel"
 )
 """Words after a number that is no house number."""
 _ROUTES = _any_of("oral intra sub rectal nasal")
 """In Romance languages, "via" also begins the route of a drug."""
 _STREET = re.compile(
     rf"""
-      (?:^|,\ ){_HOUSE},?\ (?!{_UNITS}\b)(?:(?:{_WORD}|\d+(?:st|nd|rd|th))\ ){{1,4}}{_STREET_LAST}\b
+      (?:^|,\ )(?!\d\ \D+\ {_MAY_BE_STREET_LAST}$){_HOUSE},?\ (?!{_UNITS}\b)(?:(?:{_WORD}|\d+(?:st|nd|rd|th))\ ){{1,4}}
+        (?:{_STREET_LAST}|{_MAY_BE_STREET_LAST})\b
         (?=\.?$|\.?,|.*\d|\.?\ [nsew]{{1,2}}\b|\.?(?:\ {_WORD}){{1,2}}$)                # 12 Example Road
     | (?:^|,\ ){_HOUSE},?\ (?:bis\ )?{_AFTER_NUMBER}\b\.?\ {_WORD}                      # 12 rue Exemple
     | (?:^|,\ )(?:{_STREET_FIRST}[.\ ]|via\ (?!{_ROUTES})|c/)\ ?(?:{_WORD},?\ ?){{1,5}}(?<![^\W\d_])
         (?:°\ ?)?{_HOUSE}\b(?!\ ?{_UNITS}\b)                                                     # Via Esempio 12
-    | [^\W\d_][\ -]?{_STREET_ENDING}\.?,?\ ?(?:n[or][.:]?\ ?)?{_HOUSE}\b                # Musterstraße 12
+    | [^\W\d_]{{2}}(?:[\ -]?{_STREET_ENDING}|\ {_STREET_APART})[.,\ ]+
+        (?:n[or][.:]?\ ?)?{_HOUSE}\b                                                    # Musterstraße 12
     | ^(?:flat|apt|apartment|suite)\.?\ {_HOUSE},\ .*[^\W\d_]{{3}}
     | \b(?:p\.?\ ?o\.?\ box|postfach|postbus|apartado|casella\ postale)\ \d
     | \d.*,\ [a-z]{{2}}\ \d{{5}}(?:-\d{{4}})?$                                          # 12 Elm, NY 10001
@@ -79,7 +82,10 @@ _STREET = re.compile(
     """,
     re.VERBOSE,
 )
-_ANY_STREET = re.compile(rf"\w\ {_STREET_LAST}\b|\b(?:{_STREET_FIRST}|via)\b\.?\ \w|\w[\ -]?{_STREET_ENDING}\b")
+_ANY_STREET = re.compile(
+    rf"\w (?:{_STREET_LAST}|{_MAY_BE_STREET_LAST}|{_STREET_APART})\b|\b(?:{_STREET_FIRST}|via)\b\.? \w|"
+    rf"\w[ -]?(?:{_STREET_ENDING}|{_MAY_BE_STREET_ENDING})\b"
+)
 _NUMBER_BESIDE_WORD = re.compile(r"[^\W\d_]{3}\W{1,3}\d|\d[a-z]?\W{1,3}[^\W\d_]{3}")
 _AMOUNT = re.compile(rf"\d ?{_UNITS}\b")
 _LONGEST_CELL = 200

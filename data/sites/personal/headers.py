@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from enum import Enum, auto
+from itertools import pairwise
 
 from fedbus.data.checks.survey import words_of
 from fedbus.data.sites.personal.vocabulary import word_set, words_in
@@ -67,8 +68,9 @@ def topics_of(header: str) -> set[Topic]:
     is_of_person = others <= _PERSONS | _PARTS
     # The last word says what a column has: `referring_doctor` has doctors, and `doctor_grade` has not.
     last_word = "".join([word for word in text.split() if word not in _NAMES][-1:])
+    says_whose = any(whose in _PERSONS | _PARTS and word in _NAMES for whose, word in pairwise(text.split()))
     found = {
-        Topic.NAME: bool(words & _OF_PERSONS or (words & _NAMES and is_of_person)),
+        Topic.NAME: bool(words & _OF_PERSONS or (words & _NAMES and is_of_person) or says_whose),
         Topic.PERSON: bool(words and is_of_person) or last_word in _PERSONS,
         Topic.PHONE: _PHONE.search(text) is not None,
         Topic.ADDRESS: _ADDRESS.search(text) is not None,

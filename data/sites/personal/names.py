@@ -22,6 +22,8 @@ _BESIDE_NAMES = word_set(
 """Degrees, particles and relations, which say nothing about the other words."""
 _OF_PLACES = word_set("st ste saint sainte sankt san santa santo sao fort ft port mount mt lake new los las bad nova")
 """These begin the names of places and hospitals, such as St. Mary."""
+_MONTHS = word_set("jan feb mar apr april may mai jun june juni jul july juli aug august sep september oct october to")
+"""The months that are names too, and what joins two of them."""
 _ANSWERS = YES | NO | NONE | {*SEXES}
 _BETWEEN_PARTS = re.compile(r"[()\[\];:/&|]| - | (?:and|und) |\b(?:by|with) ")
 """A name can be one part of a cell, as in "Anna Example (daughter)"."""
@@ -33,7 +35,7 @@ _CAPITALISED = re.compile(r"(?:\b[A-ZÀ-Þ][\w'’-]*\.? ?){2,}")
 _TWO_LETTERS = re.compile(r"[^\W\d_]{2}|[^\x00-\u024f]")
 """Numbers and codes such as E11 are no reason to read the lists."""
 _SPECIES = re.compile(r"[A-Z]\. ?[a-z]+")
-_HYPHENATED = re.compile(r"[^\W_]+(?:-[^\W_]+)+")
+_HYPHENATED = re.compile(r"[^\W_]+(?:[-–]+[^\W_]+)+")
 _JOINED_WORDS = re.compile(r"(?<=[a-z]{3})(?=[A-Z][a-z]{2})")
 _WITHOUT_BLANKS = re.compile(r"[\u3040-\u30ff\u4e00-\u9fff\uac00-\ud7af]{2,6}")
 """Chinese, Japanese and Korean names begin with the family name, and have no blank after it."""
@@ -89,7 +91,7 @@ def _judged(part: str) -> Name:
     if len(all_words) == 1 and _WITHOUT_BLANKS.fullmatch(all_words[0]):
         return _judged_without_blanks(all_words[0])
     words = _name_words(all_words)
-    if not words or len(words) > _MOST_WORDS:
+    if _MONTHS.issuperset(words) or len(words) > _MOST_WORDS:
         return Name(Likeness.NONE)
     lists = vocabulary()
     if any(word in lists.ordinary and not _is_listed(word) for word in words):
