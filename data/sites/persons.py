@@ -24,6 +24,7 @@ from fedbus.data.checks.repeated_persons import has_many_repeats
 from fedbus.data.checks.survey import words_of
 from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
 from fedbus.data.sites.personal.columns import Personal, kind_of_content
+from fedbus.data.sites.personal.headers import Topic, topics_of
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.content import Content
 from fedbus.data.tables.marks import NO, NONE, YES
@@ -51,6 +52,7 @@ _FEWEST_NUMBERS = 3
 """One or two numbers under a header such as `patient` are more likely patients and controls."""
 _MOST_KINDS = 4
 """So many numbers under such a header may still be kinds of patients, if their rows have both sexes."""
+_MOST_AUTHORS = 3
 _FEWEST_SURE = {
     Naming.NUMBER: _FEWEST_NUMBERS,
     Naming.NAME: _FEWEST_NUMBERS,
@@ -157,7 +159,7 @@ class _Rows:
         for kind in (Personal.FULL_NAMES, Personal.EMAILS, Personal.PHONES):
             # Patients outnumber their doctors.
             column = max(by_kind[kind], key=_distinct, default=None)
-            if column and not self._are_mixed(column.codes):
+            if column and _are_of_several(column) and not self._are_mixed(column.codes):
                 return column if _recur_beyond_namesakes(column.codes) else None
         return None
 
@@ -287,6 +289,11 @@ def _joined(name: str, tables: Sequence[Table]) -> _Column:
 
 def _distinct(column: _Column) -> int:
     return int(column.codes.max(initial=UNKNOWN)) + 1
+
+
+def _are_of_several(column: _Column) -> bool:
+    """Return whether personal values are too many for those of the table's authors, or have a header such as `name`."""
+    return _distinct(column) > _MOST_AUTHORS or Topic.NAME in topics_of(column.name)
 
 
 def _recur_beyond_namesakes(codes: Codes) -> bool:

@@ -25,6 +25,7 @@ from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import as_measurements, is_free_text, is_id_column
+from fedbus.data.sites.personal.examples import LABEL, personal_columns
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows
 from fedbus.data.sites.split_rule import Split
@@ -146,6 +147,9 @@ def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ())
         fields = _table_fields(source.contents, rows, persons, min_count, allowed)
     else:
         fields = _example_fields(data, rows, persons, min_count)
+        if LABEL not in allowed and "columns" in fields and LABEL in personal_columns(data):
+            # The classes come last.
+            fields["columns"] = (*fields["columns"][:-1], ColumnSummary(name=LABEL, type="id"))
     if persons.recur and persons.total(len(rows)) < min_count:
         fields["has_few_persons"] = True
     return Summary(version=1, min_count=min_count, training_examples=len(rows), **fields)

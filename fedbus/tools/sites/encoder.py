@@ -77,6 +77,8 @@ class Encoder:
         self._has_own_schema = False
         """Whether the schema was saved under the site's own column names, for use with the exported model."""
         note_mapped_values(setup, run, source)
+        if isinstance(source.data, list | Examples):
+            table_fit.check_words_allowed(source.data, setup)
 
     def examples(self, part: SitePart, persons: Persons = EACH_ROW) -> Examples:
         """Return all examples of a part. Raise SiteProblemError or PreparationError if they do not fit the run."""

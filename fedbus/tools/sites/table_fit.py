@@ -18,9 +18,12 @@ import numpy as np
 
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.examples import Examples
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, is_free_text, is_id_column, is_own_text
+from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, id_kind, is_free_text, is_own_text
+from fedbus.data.sites.personal.columns import kind_of_content
+from fedbus.data.sites.personal.examples import personal_columns
 from fedbus.data.sites.rare_values import without_outliers
 from fedbus.data.sites.region_columns import has_region_name
 from fedbus.data.sites.single_cells import Declared, Floats, ReadColumn
@@ -69,8 +72,8 @@ def check_names_once(names: Sequence[str]) -> None:
 def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) -> None:
     """Refuse to encode ids and free text, as an input or as the label, unless the site's operator allows the column."""
     for name, header in _headers(contents.table, names, setup).items():
-        if is_id_column(header, contents):
-            raise _withheld(name, header, "an id")
+        if kind := id_kind(header, contents):
+            raise _withheld(name, header, kind)
         # In a few cells, long names of categories do not recur either. The rules for rare values protect them.
         can_be_judged = header == TEXT_COLUMN or contents[header].filled >= MANY_ROWS
         if can_be_judged and is_free_text(header, contents[header]):
@@ -84,8 +87,8 @@ def check_text_allowed(contents: Contents, text: str, label: str, setup: SiteSet
     """
     label = next((header for header in contents if folded(header) == folded(label)), label)
     for name, header in _headers(contents.table, [text], setup).items():
-        if is_id_column(header, contents):
-            raise _withheld(name, header, "an id")
+        if kind := id_kind(header, contents):
+            raise _withheld(name, header, kind)
         if not is_own_text(header, label, contents):
             raise _withheld(name, header, "one column of a table, and not as texts to learn from")
 
@@ -106,8 +109,17 @@ def check_prepared_allowed(examples: Examples, setup: SiteSetup) -> None:
             contents[column.name] = _restored_numbers(examples, positions.start)
     allowed = {*map(folded, setup.allowed)}
     for name, content in contents.items():
-        if has_ids(name, content) and folded(name) not in allowed:
-            raise _withheld(name, name, "an id")
+        kind = "an id" if has_ids(name, content) else kind_of_content(name, content)
+        if kind and folded(name) not in allowed:
+            raise _withheld(name, name, kind)
+
+
+def check_words_allowed(data: list[ImageSource] | Examples, setup: SiteSetup) -> None:
+    """Refuse photos and prepared data whose classes or categories are personal, such as folders named after persons."""
+    allowed = {*map(folded, setup.allowed)}
+    for name, kind in personal_columns(data).items():
+        if folded(name) not in allowed:
+            raise _withheld(name, name, kind)
 
 
 def _restored_numbers(examples: Examples, position: int) -> Content:

@@ -147,7 +147,7 @@ def test_the_summary_describes_exactly_the_rows_that_are_not_held_out() -> None:
 
 def test_a_summary_has_nothing_about_single_rows() -> None:
     rows = patients().assign(hiv="positive", dose=5.0, lactate=np.nan, position=range(200))
-    rows["patient"] = [f"Zebulon{at % 5}" for at in rows.index]
+    rows["patient"] = [f"Zebulon{at}" for at in rows.index]
     rows["case_id"] = 777_000 + rows.index % 4
     rows["remark"] = [f"Zebulon came back with a headache on day {at}" for at in rows.index]
     rows["seen"] = pd.Timestamp("2020-01-01") + pd.to_timedelta(rows.index, "D")
