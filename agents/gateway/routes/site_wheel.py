@@ -30,7 +30,17 @@ Files = dict[str, bytes]
 
 _STEM = SITE_DISTRIBUTION.replace("-", "_")
 WHEEL_NAME = f"{_STEM}-{{version}}-py3-none-any.whl"
-_SHIPPED = ("*.py", "*.pyi", "py.typed", "old_names.txt", "*/first_vocabulary.json", "*/paper/style.css", "services/*")
+_SHIPPED = (
+    "*.py",
+    "*.pyi",
+    "py.typed",
+    "old_names.txt",
+    "*/first_vocabulary.json",
+    "*/paper/style.css",
+    "*/personal/NOTICE",
+    "*/personal/word_lists.json.gz",
+    "services/*",
+)
 """Patterns for the files that may go into the wheel. It is public, and a checkout can contain users' data."""
 _VIEWER = "viewer.html"
 """The template of the reports that a site writes. It contains the licence notices of its scripts."""

@@ -2,7 +2,8 @@
 
 Evidence under any header:
 
-- Five rows have an e-mail address, a phone number in its usual groups, or a street with a house number.
+- Five rows have an e-mail address or a phone number in its usual groups.
+- A street with a house number recurs, or a tenth of the values have one.
 - Nearly all values are whole numbers of 9 to 13 digits and of about one length, which are neither rounded nor times.
 - Half of the values are full names, or nearly all are given or family names of which many mean nothing else.
 - Full names recur among ordinary words, such as "self" and "none".
@@ -13,7 +14,7 @@ and plain digits do not count under one such as `amount`.
 Limits: without a telling header it misses names that no list has, fewer than four different given or family names,
 short phone numbers without separators, and streets without a house number or a word for street. It misses a postcode or
 a town by itself, and a few names among many other values. It is wrong about things that are named after persons, and
-about long codes and amounts, unless the header says what they are.
+about long codes and amounts, unless they have a header such as those above.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ _JUDGED_NUMBERS = 20_000
 _FEWEST_ALIKE = 4
 """Fewest different values that count as personal only because all look alike, such as single words or plain digits."""
 _LONGEST_ABBREVIATION = 3
+"""Letters of a value such as "ICU", which counts as an ordinary word."""
 _LONGEST_ADDRESSES = 120
 """Mean characters of the cells of a column of addresses. Longer texts are free text, whatever they contain."""
 _NEARLY_ALL = 0.75
@@ -182,7 +184,7 @@ def _addresses(values: Values, topics: set[Topic], fewest_rows: int) -> set[str]
 
 
 def _bare_addresses(values: Values) -> set[str]:
-    """Return the values that are addresses, given that the header says so."""
+    """Return the values that are addresses, under the header of an address."""
     addresses = {*filter(contacts.has_street, values)}
     numbered = {*filter(contacts.has_word_and_number, values)}
     # In "zone 1" and "zone 2", only the number differs.
@@ -208,7 +210,8 @@ def _names(values: Values, topics: set[Topic], fewest_rows: int) -> list[str]:
     are_alike = are_many and len(listed) >= _NEARLY_ALL * len(values) and len(likely) >= _SOME * len(values)
     if is_announced or are_mostly_full or are_alike:
         return listed
-    return sure if _has_some_names([value for value, rows in values.items() if rows >= fewest_rows]) else []
+    frequent = [value for value, rows in values.items() if rows >= fewest_rows]
+    return sure if _has_some_names(frequent) else []
 
 
 def _has_some_names(frequent: list[str]) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from fedbus.data.sites.personal.vocabulary import without_accents, word_set
+from fedbus.data.sites.personal.word_lists import without_accents, word_set
 
 FEWEST_DIGITS = 7
 MOST_DIGITS = 15
@@ -41,16 +41,20 @@ def _any_of(words: str) -> str:
 
 
 _HOUSE = r"\d{1,5}[a-z]?(?:[/-]\d{1,4}[a-z]?)?"
-_WORD = r"[^\W\d_]+[.-]?"
-_STREET_LAST = _any_of("street st road rd avenue ave lane ln boulevard blvd crescent hwy parkway pkwy mews marg nagar")
-_MAY_BE_STREET_LAST = _any_of("drive court ct place terrace close way square highway circle trail gardens grove plaza")
-"""These need a number with two digits, unlike the answer "1 Very close"."""
-_AFTER_NUMBER = _any_of("rue avenue av boulevard bd chemin impasse allée quai place route calle rua đường jalan")
-_STREET_FIRST = _any_of(
-    "rue avenue av avda avenida boulevard bd chemin impasse allée quai calle carrer carrera camino paseo plaza pasaje "
-    "ronda rua travessa praça alameda estrada viale piazza corso vicolo strada str ul ulica aleja jl jalan đường "
-    "ул улица пр проспект пер вул вулиця οδός λεωφόρος"
+_WORD = r"[^\W\d_]++[.-]?"
+_STREET_LAST = _any_of("street road rd avenue ave lane boulevard blvd crescent hwy parkway pkwy mews marg nagar")
+_MAY_BE_STREET_LAST = _any_of(
+    "st ln drive dr court ct place pl terrace close way square highway circle trail gardens grove plaza"
 )
+"""These need a comma or a number with two digits, unlike the answers "1 Very close" and "2 Head CT"."""
+_AFTER_NUMBER = _any_of("rue avenue boulevard chemin impasse allée quai calle rua đường jalan")
+_STREET_FIRST = _any_of(
+    "rue avenue avda avenida boulevard chemin impasse allée quai calle carrer carrera camino paseo plaza pasaje ronda "
+    "rua travessa praça alameda estrada viale piazza corso vicolo strada ulica aleja jalan đường улица проспект "
+    "вулиця οδός λεωφόρος"
+)
+_SHORT_STREET_FIRST = _any_of("av bd str ul jl ул пр пер вул")
+"""These need their full stop, unlike "AV block 2"."""
 _STREET_ENDING = _any_of(
     "straße str gasse weg allee straat laan plein gracht dijk singel gatan vägen gränd gata vej veien vegen katu kuja"
 )
@@ -60,30 +64,33 @@ _STREET_APART = _any_of("utca út útja körút ulica cesta sokak sok sk caddesi
 _UNITS = _any_of(
     "mg ml g kg mcg mm cm m km h min day days week weeks month months year years hour hours x gb tb lane way wheel"
 )
-"""Words after a number that is no house number."""
+"""These words show that the number before them is an amount."""
 _ROUTES = _any_of("oral intra sub rectal nasal")
 """In Romance languages, "via" also begins the route of a drug."""
-_STREET = re.compile(
-    rf"""
-      (?:^|,\ )(?!\d\ \D+\ {_MAY_BE_STREET_LAST}$){_HOUSE},?\ (?!{_UNITS}\b)(?:(?:{_WORD}|\d+(?:st|nd|rd|th))\ ){{1,4}}
-        (?:{_STREET_LAST}|{_MAY_BE_STREET_LAST})\b
-        (?=\.?$|\.?,|.*\d|\.?\ [nsew]{{1,2}}\b|\.?(?:\ {_WORD}){{1,2}}$)                # 12 Example Road
-    | (?:^|,\ ){_HOUSE},?\ (?:bis\ )?{_AFTER_NUMBER}\b\.?\ {_WORD}                      # 12 rue Exemple
-    | (?:^|,\ )(?:{_STREET_FIRST}[.\ ]|via\ (?!{_ROUTES})|c/)\ ?(?:{_WORD},?\ ?){{1,5}}(?<![^\W\d_])
-        (?:°\ ?)?{_HOUSE}\b(?!\ ?{_UNITS}\b)                                                     # Via Esempio 12
-    | [^\W\d_]{{2}}(?:[\ -]?{_STREET_ENDING}|\ {_STREET_APART})[.,\ ]+
-        (?:n[or][.:]?\ ?)?{_HOUSE}\b                                                    # Musterstraße 12
-    | ^(?:flat|apt|apartment|suite)\.?\ {_HOUSE},\ .*[^\W\d_]{{3}}
-    | \b(?:p\.?\ ?o\.?\ box|postfach|postbus|apartado|casella\ postale)\ \d
-    | \d.*,\ [a-z]{{2}}\ \d{{5}}(?:-\d{{4}})?$                                          # 12 Elm, NY 10001
-    | \d.*[\ ,][a-z]{{1,2}}\d[a-z\d]?\ \d[a-z]{{2}}$                                    # 12 Elm, London N1 1AA
-    | [^\W\d_]{{3}}\.?,?\ {_HOUSE},\ (?:\d{{4,5}}|\d{{2,4}}[\ -]\d{{2,3}})\ [^\W\d_]{{2}} # Am Markt 1, 10115 Berlin
-    | [路街道巷]\w{{0,3}}\d+[号號] | \d+丁目 | \d+番地 | [가-힣](?:로|길)\ ?\d+
-    """,
-    re.VERBOSE,
-)
+_STREET_BEGINS = rf"(?:{_STREET_FIRST}[. ]|{_SHORT_STREET_FIRST}\.|via (?!{_ROUTES})|c/) ?"
+_STREET_ENDS = rf"(?:{_STREET_LAST}|{_MAY_BE_STREET_LAST})\b"
+_PART_BEGINS = "(?:^|, )"
+_CODED_ANSWER = rf"\d \D+ {_MAY_BE_STREET_LAST}\b[^,]*$"
+_HOUSE_FIRST = rf"{_PART_BEGINS}(?!{_CODED_ANSWER}){_HOUSE},? (?!{_UNITS}\b)"
+_HOUSE_LAST = rf"(?:n[or°][.:]? ?)?{_HOUSE}\b(?! ?{_UNITS}\b)"
+_AFTER_STREET = rf"\.?(?:$|,|.*\d|(?: {_WORD}){{1,2}}$)"
+"""The cell ends, or goes on with a flat, a postcode or a town."""
+_ADDRESSES = {
+    "12 Example Road": rf"{_HOUSE_FIRST}(?:(?:{_WORD}|\d+(?:st|nd|rd|th)) ){{1,4}}{_STREET_ENDS}{_AFTER_STREET}",
+    "12 rue Exemple": rf"{_HOUSE_FIRST}(?:bis )?(?:{_AFTER_NUMBER} {_WORD}|(?:av|bd|place|route)\.? (?:des?|du) )",
+    "Via Esempio 12": rf"{_PART_BEGINS}{_STREET_BEGINS}(?:{_WORD},? ?){{1,5}}{_HOUSE_LAST}",
+    "Musterstraße 12": rf"[^\W\d_]{{2}}(?:[ -]?{_STREET_ENDING}| {_STREET_APART})[., ]+{_HOUSE_LAST}",
+    "Flat 2, Example House": rf"^(?:flat|apt|apartment|suite)\.? {_HOUSE}, .*[^\W\d_]{{3}}",
+    "PO Box 12": r"\b(?:p\.? ?o\.? box|postfach|postbus|apartado|casella postale) \d",
+    "12 Elm, NY 10001": r"\d.*, [a-z]{2} \d{5}(?:-\d{4})?$",
+    "12 Elm, London N1 1AA": r"\d.*[ ,][a-z]{1,2}\d[a-z\d]? \d[a-z]{2}$",
+    "Am Markt 1, 12345 Musterstadt": rf"[^\W\d_]{{3}}\.?,? {_HOUSE}, (?:\d{{4,5}}|\d{{2,4}}[ -]\d{{2,3}}) {_WORD}",
+    "示例路12号": r"[路街道巷]\w{0,3}\d+[号號]|\d丁目|\d番地|[가-힣][로길] ?\d",
+}
+"""The pattern of each form of address, in lower case and without accents, by an example."""
+_STREET = re.compile("|".join(_ADDRESSES.values()))
 _ANY_STREET = re.compile(
-    rf"\w (?:{_STREET_LAST}|{_MAY_BE_STREET_LAST}|{_STREET_APART})\b|\b(?:{_STREET_FIRST}|via)\b\.? \w|"
+    rf"\w (?:{_STREET_ENDS}|{_STREET_APART}\b)|\b{_STREET_BEGINS}\w|"
     rf"\w[ -]?(?:{_STREET_ENDING}|{_MAY_BE_STREET_ENDING})\b"
 )
 _NUMBER_BESIDE_WORD = re.compile(r"[^\W\d_]{3}\W{1,3}\d|\d[a-z]?\W{1,3}[^\W\d_]{3}")
@@ -128,7 +135,7 @@ def has_street(cell: str) -> bool:
 
 
 def has_word_and_number(cell: str) -> bool:
-    """Return whether a number that is no amount stands beside a word, as in the addresses of any language."""
+    """Return whether a cell has a word and a number without a unit, as the addresses of any language have."""
     line = _in_one_line(cell)
     return _NUMBER_BESIDE_WORD.search(line) is not None and _AMOUNT.search(line) is None
 

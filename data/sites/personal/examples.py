@@ -1,4 +1,4 @@
-"""Find personal values in data that are no table: the classes of photos and texts, and prepared categories."""
+"""Find personal values among the classes of photos, and among the classes and categories of prepared data."""
 
 from __future__ import annotations
 

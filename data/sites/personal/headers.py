@@ -7,7 +7,7 @@ from enum import Enum, auto
 from itertools import pairwise
 
 from fedbus.data.checks.survey import words_of
-from fedbus.data.sites.personal.vocabulary import word_set, words_in
+from fedbus.data.sites.personal.word_lists import word_set, words_in
 
 _NAMES = word_set("name names nm nom nombre nome naam navn namn nimi nazwa név ime isim")
 _OF_PERSONS = word_set(
@@ -40,13 +40,13 @@ _THINGS = word_set(
     "variety cultivar organism diagnosis disease syndrome procedure method test scale storm hurricane color colour "
     "language race ethnicity title"
 )
-"""What is often named after persons."""
+"""Things that are often named after persons."""
 _MEASURES = word_set(
     "time timestamp ts date datetime epoch created updated at amount sum total price cost value revenue sales income "
     "gross profit assets budget cap volume gdp gnp pop population count bytes size code snomed ndc ean gtin upc "
     "isbn barcode fips geoid tract"
 )
-"""What often has as many digits as a phone number."""
+"""Numbers that often have as many digits as a phone number."""
 
 
 class Topic(Enum):
@@ -66,7 +66,7 @@ def topics_of(header: str) -> set[Topic]:
     words = {part for word in text.split() for part in _parts_of(word)}
     others = words - _NAMES
     is_of_person = others <= _PERSONS | _PARTS
-    # The last word says what a column has: `referring_doctor` has doctors, and `doctor_grade` has not.
+    # The last word decides: `referring_doctor` has doctors, and `doctor_grade` has not.
     last_word = "".join([word for word in text.split() if word not in _NAMES][-1:])
     says_whose = any(whose in _PERSONS | _PARTS and word in _NAMES for whose, word in pairwise(text.split()))
     found = {

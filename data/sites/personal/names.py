@@ -7,7 +7,7 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from fedbus.data.sites.personal.vocabulary import vocabulary, word_set, words_in
+from fedbus.data.sites.personal.word_lists import word_lists, word_set, words_in
 from fedbus.data.tables.marks import NO, NONE, SEXES, YES
 
 _TITLES = word_set(
@@ -33,7 +33,7 @@ _WORDS_OF_SENTENCE = 3
 """Words in lower case that make a cell a sentence, in which capitals mark a name. "Charles Bonnet syndrome" has one."""
 _CAPITALISED = re.compile(r"(?:\b[A-ZÀ-Þ][\w'’-]*\.? ?){2,}")
 _TWO_LETTERS = re.compile(r"[^\W\d_]{2}|[^\x00-\u024f]")
-"""Numbers and codes such as E11 are no reason to read the lists."""
+"""Numbers and codes such as E11 lack these, and need no lists."""
 _SPECIES = re.compile(r"[A-Z]\. ?[a-z]+")
 _HYPHENATED = re.compile(r"[^\W_]+(?:[-–]+[^\W_]+)+")
 _JOINED_WORDS = re.compile(r"(?<=[a-z]{3})(?=[A-Z][a-z]{2})")
@@ -42,6 +42,7 @@ _WITHOUT_BLANKS = re.compile(r"[\u3040-\u30ff\u4e00-\u9fff\uac00-\ud7af]{2,6}")
 _LONGEST_FAMILY_NAME = 3
 """Characters of such a family name."""
 _LONGEST_ABBREVIATION = 2
+"""Letters of a code such as that of a state, which is often a short name too."""
 _MOST_WORDS = 5
 _LONGEST_CELL = 200
 
@@ -50,7 +51,7 @@ class Likeness(IntEnum):
     """How much a cell looks like a name."""
 
     NONE = 0
-    """It has an ordinary word that is no name, as in "Parkinson Disease", or no word at all."""
+    """It has an ordinary word, as in "Parkinson Disease", or no word at all."""
     SHAPE = 1
     """It has no known family name, or it is a known place."""
     WEAK = 2
@@ -93,7 +94,7 @@ def _judged(part: str) -> Name:
     words = _name_words(all_words)
     if _MONTHS.issuperset(words) or len(words) > _MOST_WORDS:
         return Name(Likeness.NONE)
-    lists = vocabulary()
+    lists = word_lists()
     if any(word in lists.ordinary and not _is_listed(word) for word in words):
         # Beside a given name, an ordinary word may be a rare family name.
         may_be_name = len(words) == 2 and words[-1 if "," in part else 0] in lists.given
@@ -112,13 +113,13 @@ def _judged(part: str) -> Name:
 
 def _is_place(all_words: list[str], part: str) -> bool:
     has_prefix = all_words[0] in _OF_PLACES and "," not in part
-    return has_prefix or " ".join(all_words) in vocabulary().proper
+    return has_prefix or " ".join(all_words) in word_lists().proper
 
 
 def _is_town_and_region(part: str) -> bool:
     town, _, region = (" ".join(words_in(text)) for text in part.partition(","))
-    is_region = region in vocabulary().proper or len(region) == _LONGEST_ABBREVIATION
-    return is_region and town in vocabulary().proper
+    is_region = region in word_lists().proper or len(region) == _LONGEST_ABBREVIATION
+    return is_region and town in word_lists().proper
 
 
 def _has_title(all_words: list[str], words: tuple[str, ...]) -> bool:
@@ -126,15 +127,15 @@ def _has_title(all_words: list[str], words: tuple[str, ...]) -> bool:
 
 
 def _has_initial(part: str, words: tuple[str, ...]) -> bool:
-    """Return whether an initial stands beside a family name, unlike in "E. coli" and "W. Germany"."""
-    lists = vocabulary()
+    """Return whether a family name has an initial, unlike in "E. coli" and "W. Germany"."""
+    lists = word_lists()
     has_family_name = any(word in lists.family and word not in lists.proper for word in words)
     return has_family_name and _INITIAL.search(part) is not None and not _SPECIES.fullmatch(part)
 
 
 def _has_both_names(part: str, words: tuple[str, ...]) -> bool:
     """Return whether there are a given name and a family name, in an order that is usual."""
-    lists = vocabulary()
+    lists = word_lists()
     first, *others = dict.fromkeys(words)
     if first in lists.given and not lists.family.isdisjoint(others):
         return True
@@ -145,22 +146,27 @@ def _has_both_names(part: str, words: tuple[str, ...]) -> bool:
 
 def _name_words(all_words: list[str]) -> tuple[str, ...]:
     """Leave out titles, initials and particles. The latter can be names themselves, as in "Ben Li" and "Le Thi"."""
-    words = [word for word in all_words if word not in _TITLES and (len(word) > 1 or not _is_cased(word))]
+    words = [word for word in all_words if word not in _TITLES and not _is_initial(word)]
     without_particles = [word for word in words if word not in _BESIDE_NAMES]
     if len(without_particles) > 1:
         return tuple(without_particles)
-    return tuple(word for word in words if word not in _BESIDE_NAMES or word in vocabulary().given)
+    only_particles = _BESIDE_NAMES - word_lists().given
+    return tuple(word for word in words if word not in only_particles)
 
 
-def _is_cased(word: str) -> bool:
-    return word != word.upper()
+def _is_initial(word: str) -> bool:
+    """Return whether a word is a single letter. A Chinese character has no capital, and can be a whole name."""
+    return len(word) == 1 and word != word.upper()
 
 
 def _likeness_of(words: tuple[str, ...]) -> Likeness:
     """Judge words of which each is a name or unknown."""
-    lists = vocabulary()
+    lists = word_lists()
     listed = [*filter(_is_listed, words)]
-    telling = listed if len(listed) == len(words) else [word for word in listed if word in lists.given]
+    telling = listed
+    if len(listed) < len(words):
+        # Many places and brands have a family name beside an unknown word.
+        telling = [word for word in listed if word in lists.given]
     for word in telling:
         is_abbreviation = word.isascii() and len(word) <= _LONGEST_ABBREVIATION
         if not (is_abbreviation or word in lists.ordinary or word in lists.proper):
@@ -169,7 +175,7 @@ def _likeness_of(words: tuple[str, ...]) -> Likeness:
 
 
 def _judged_without_blanks(word: str) -> Name:
-    lists = vocabulary()
+    lists = word_lists()
     if word in lists.proper:
         return Name(Likeness.SHAPE, (word,))
     ends = [end for end in range(1, min(len(word), _LONGEST_FAMILY_NAME + 1)) if word[:end] in lists.family]
@@ -182,4 +188,4 @@ def _judged_without_blanks(word: str) -> Name:
 
 
 def _is_listed(word: str) -> bool:
-    return word in vocabulary().given or word in vocabulary().family
+    return word in word_lists().given or word in word_lists().family

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from fedbus.data.sites.personal.columns import Personal, kind_of_values, personal_kind
-from fedbus.data.sites.personal.vocabulary import FILE, vocabulary
+from fedbus.data.sites.personal.word_lists import FILE, word_lists
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.table import Table
@@ -80,6 +80,8 @@ UNDER_ANY_HEADER = {
         "ул. Примерная, д. 5",
         "示例路12号",
         "PO Box 12",
+        "123 Example St",
+        "Av. Ejemplo N° 12",
     ],
 }
 
@@ -134,6 +136,8 @@ def test_a_header_decides_where_the_cells_leave_doubt(header: str, cells: str) -
         "Risk 1;Task 2;Gout 3;Output 4;Brigade 5;Arbeitsplatz 6",
         "1 Very close;2 Not close;3 Public place;500 GB hard drive",
         "German Shepherd;Mixed;America/New_York;America/Los_Angeles",
+        "AV block 2;1 AV block;2 Non ST elevation;3 Head CT",
+        "via " + "x" * 190 + " 1 mg",
         "daisy;rose;iris;lily;tulip",
         "Ward A;Ward B;Ward C;Ward D;Ward E",
         "E. coli;S. aureus;K. pneumoniae;C. difficile",
@@ -210,7 +214,7 @@ def test_texts_that_mention_a_phone_number_stay_texts() -> None:
 
 
 def test_numbers_and_codes_need_no_lists_and_these_have_their_notice() -> None:
-    vocabulary.cache_clear()
+    word_lists.cache_clear()
     assert kind("V3", "1.5;2.5") is kind("V3", "yes;no") is kind("V3", "F;M") is kind("V3", "K35;K36") is None
-    assert vocabulary.cache_info().currsize == 0
+    assert word_lists.cache_info().currsize == 0
     assert "Permission is hereby granted" in FILE.with_name("NOTICE").read_text()

@@ -43,6 +43,7 @@ def test_the_wheel_has_valid_metadata_a_licence_the_services_and_the_manual() ->
     assert b"MIT" in (info / "licenses/LICENSE").read_bytes()
     assert (root / "fedbus/services/fedbus-site.service").exists()
     assert (root / "fedbus/tools/analysis/paper/style.css").exists()
+    assert {"NOTICE", "word_lists.json.gz"} < {file.name for file in (root / "fedbus/data/sites/personal").iterdir()}
     assert (root / "fedbus/manual/docs/sites/join.md").exists()
 
 

@@ -1,7 +1,7 @@
 """Look up whether a word is a given name, a family name, an ordinary word, or a place.
 
 The lists ship with fedbus, so that all sites judge alike, and none needs the network. `NOTICE` names their sources, and
-`generators/write_vocabulary.py` makes them.
+`generators/write_word_lists.py` makes them.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-FILE = Path(__file__).with_name("vocabulary.json.gz")
+FILE = Path(__file__).with_name("word_lists.json.gz")
 _PLAIN_LETTERS = str.maketrans({"ø": "o", "ł": "l", "đ": "d", "ð": "d", "ı": "i", "æ": "ae", "'": None, "’": None})
 """Letters that Unicode does not divide into a base and an accent. O'Brien is one word."""
 _WORD = re.compile(r"[^\W_]+")
 
 
-class Vocabulary(NamedTuple):
+class WordLists(NamedTuple):
     """Sets of words as `words_in` returns them. A word such as "brown" is in several.
 
     Attributes:
@@ -35,10 +35,10 @@ class Vocabulary(NamedTuple):
 
 
 @cache
-def vocabulary() -> Vocabulary:
+def word_lists() -> WordLists:
     """Return the lists. They are read only when a site has words that may be names."""
     lists = json.loads(gzip.decompress(FILE.read_bytes()))
-    return Vocabulary(**{kind: frozenset(words.split(",")) for kind, words in lists.items()})
+    return WordLists(**{kind: frozenset(words.split(",")) for kind, words in lists.items()})
 
 
 def without_accents(text: str) -> str:

@@ -1,10 +1,10 @@
-"""Write the lists by which a site recognises persons' names: data/sites/personal/vocabulary.json.gz.
+"""Write the lists by which a site recognises persons' names: data/sites/personal/word_lists.json.gz.
 
 `make generate` does not run this, because it needs the sources that the NOTICE beside that file names:
 
     apt-get install wamerican
     .venv/bin/pip install --target /tmp/sources faker==40.83.0 mimesis==22.2.0 names==0.3.0
-    PYTHONPATH=/tmp/sources .venv/bin/python generators/write_vocabulary.py
+    PYTHONPATH=/tmp/sources .venv/bin/python generators/write_word_lists.py
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from importlib import import_module, resources
 from pathlib import Path
 from typing import Any
 
-from fedbus.data.sites.personal.vocabulary import FILE, words_in
+from fedbus.data.sites.personal.word_lists import FILE, words_in
 
 DICTIONARY = Path("/usr/share/dict/american-english")
 USUAL_FAMILY_NAMES = 5_000
-"""Only so many of the census's family names count if they are ordinary words or regions too. The rare ones include "Heart"."""
+"""Only so many of the census's family names count if they are words or regions too. Rarer ones include "Heart"."""
 USUAL_GIVEN_NAMES = 500
 """The same for each sex's given names, of which the rare ones include "Honey" and "Season"."""
 PLACES = "cities|city_names|countries|states|provinces|regions|counties|cantons|prefectures|departments"
@@ -70,7 +70,8 @@ def words_of(texts: Iterable[str]) -> set[str]:
 
 def main() -> None:
     """Collect the lists, and write them so that equal sources give equal bytes."""
-    english = words_of(word for word in DICTIONARY.read_text().split() if word.islower() and "'" not in word)
+    in_lower_case = filter(str.islower, DICTIONARY.read_text().split())
+    english = words_of(filter(str.isalpha, in_lower_case))
     women, men, families = map(of_census, ("dist.female.first", "dist.male.first", "dist.all.last"))
     given = words_of([*women, *men, *of_faker("person", r"(first|middle)_.*name.*"), *of_mimesis("person", "names")])
     family = words_of([*families, *of_faker("person", r".*last_.*name.*"), *of_mimesis("person", "surnames")])
@@ -90,7 +91,8 @@ def main() -> None:
         *import_module("mimesis.datasets").AUTO_MANUFACTURERS,
     ]
     # An entry matters only if it could be taken for a name.
-    entries = [words for words in map(words_in, proper) if any(word in given or word in family for word in words)]
+    names = given | family
+    entries = [words for words in map(words_in, proper) if not names.isdisjoint(words)]
     lists = {
         "given": given,
         "family": family,
