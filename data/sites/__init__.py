@@ -3,6 +3,7 @@
 Start with `summary.py`, which decides what others learn about a site's columns, and then `merging.py`.
 
 - Reading: `reading.py` makes the `SiteSource` of `source.py`, and `mapping.py` applies `--map`.
+- Columns that stay at the site: `column_kinds.py`, the package `personal`, and `withheld.py`.
 - Holding out: `split.py`, `content_keys.py` and `known_sides.py`.
 - Summaries with differential privacy: `noisy_summary.py`, `magnitudes.py` and `noisy_merging.py`.
 - Merging, at the coordinator: `merged_label.py` and `merged_columns.py`. `schema_files.py` writes the result.
