@@ -33,7 +33,7 @@ from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
-from fedbus.agents.core.schemas.fits import CONCORDANCE, OBSTACLES, ON_RULES, WARNING, FitResult
+from fedbus.agents.core.schemas.fits import CONCORDANCE, OBSTACLES, ON_RULES, PERSON_OBSTACLES, WARNING, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.obstacles import FAULTS, ServerStatus
 from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
@@ -214,6 +214,7 @@ MODULES = {
             "WITHHELD": ("Why a site does not send its summary.", WITHHELD),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
             "OBSTACLES": ("The remarks of a site that stop a linear fit.", OBSTACLES),
+            "PERSON_OBSTACLES": ("Their words for a site that counts persons.", PERSON_OBSTACLES),
             "QUESTIONS": ("Why cells allow two readings.", {name: text.cause for name, text in WORDINGS.items()}),
             "LEFT_OUT": ("What a site can leave out of its scores to hide small cells.", LEFT_OUT),
             "MIN_COUNT": ("The default minimum of rows at a site.", MIN_COUNT),

@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property, partial, reduce
 from typing import Any, NamedTuple
 
@@ -105,14 +105,17 @@ def find_persons(tables: Sequence[Table]) -> Persons:
 
 
 def table_of_users(users: Sequence[str | None], column: str | None = None) -> Table:
-    """Return the owners of photos, texts or prepared examples for `find_persons`, unless they are clinics or devices.
+    """Return the owners of photos, texts or prepared examples for `find_persons`. See `header_of_users`."""
+    return Table("the users", {header_of_users({*users} - {None}, column): object_column(users)})
 
-    `column` is the header that they had in a table, if any.
+
+def header_of_users(names: Collection[Any], column: str | None) -> str:
+    """Return a header that names persons if these users are called like them, and else any `column` that they had.
+
+    So the users `patient_3` and `S07` are persons, but not `clinic_3`.
     """
-    names = {*users} - {None}
-    are_persons = names and all(_PERSON_WITH_NUMBER.fullmatch(words_of(name or "")) for name in names)
-    header = "person" if are_persons else column or ""
-    return Table("the users", {header: object_column(users)})
+    are_persons = len(names) > 0 and all(_PERSON_WITH_NUMBER.fullmatch(words_of(str(name))) for name in names)
+    return "person" if are_persons else column or ""
 
 
 def _persons_of(column: _Column) -> Persons:

@@ -15,13 +15,13 @@ from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
-from fedbus.data.sites.persons import find_persons, table_of_users
+from fedbus.data.sites.persons import find_persons, header_of_users, table_of_users
 from fedbus.data.sites.split import Rows, divide_texts, shuffled_positions, sides_by_content, sides_by_position
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.spellings import folded
-from fedbus.data.tables.table import Table
+from fedbus.data.tables.table import Cells, Table
 
 SitePart = Table | list[ImageSource] | Examples | Texts
 """A site's training data or its held-out data. `Examples` are prepared already."""
@@ -161,6 +161,7 @@ class Division:
 def _with_ids(part: SitePart, as_read: Table | None) -> Table:
     """Return a table with a row for each example of a part, and with all columns that may name its person."""
     if isinstance(part, Mapping):
+        # Running texts get their persons once they are cut into examples.
         return table_of_users([None] * len(part))
     if as_read is None and isinstance(part, Table):
         return part
@@ -176,7 +177,9 @@ def _with_ids(part: SitePart, as_read: Table | None) -> Table:
     # A column that `--map` has renamed counts under both names.
     columns = {**as_read.columns, **part.columns}
     if as_read.user:
-        columns |= table_of_users(as_read.texts(as_read.user, "--user"), as_read.user).columns
+        users = as_read.cells(as_read.user)
+        names = users.values if isinstance(users, Cells) else ()
+        columns[header_of_users(names, as_read.user)] = as_read.columns[as_read.user]
     return part.with_columns(columns)
 
 

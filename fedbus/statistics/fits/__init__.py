@@ -8,7 +8,7 @@ The other modules fit tables; open ``table_fit.py`` first. The first round gives
 the fit begins a new *attempt*.
 
 An *output* is one linear predictor: a numeric label has one, and k classes have k - 1. A *flag* is a column with only 0
-and 1. A site's *rules* merge or withhold values that fewer than ``--min-count`` of its rows have. They also *refuse* a
+and 1. A site's *rules* merge or withhold values that fewer than ``--min-count`` persons have. They also *refuse* a
 step whose sums would rest on so few rows that they reveal them.
 
 A *contributor* is a site or a simulated user. The *formula* lists a fit's covariates and outcome. A *term* makes the

@@ -67,7 +67,7 @@ def too_few_rows(description: Description, problem: str) -> FitFailedError:
     if description.totals.incomplete:
         parts.append(f"the fit leaves out {missing_in_words(description)}")
     if sites := description.totals.abstaining:
-        parts.append(f"{number_of(sites, 'sites')} sent no sums, for lack of rows, of events or of rows in a class")
+        parts.append(f"{number_of(sites, 'sites')} sent no sums, for lack of persons, in all or in a class")
     return FitFailedError("; ".join([*parts, "leave columns out, or add rows"]))
 
 

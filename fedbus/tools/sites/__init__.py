@@ -8,9 +8,9 @@ leave, and a ``SiteLearner`` computes them. Slow work gets a function ``check``,
 is no longer needed. A function ``note`` takes sentences for the site's own log.
 
 A *request* asks the operator to send the summary or to join a run, and the *book* stores requests and decisions. A
-value or class is *rare* if fewer than ``--min-count`` rows have it, and any other class is *full*. An *invalid value*
-is a cell that does not fit the run's schema. The *split* puts each example on one of two *sides*, training or held-out.
-The site *holds back* changed data that it cannot use, and sends nothing about them.
+value or class is *rare* if fewer than ``--min-count`` persons have it, and any other class is *full*. An *invalid
+value* is a cell that does not fit the run's schema. The *split* puts each example on one of two *sides*, training or
+held-out. The site *holds back* changed data that it cannot use, and sends nothing about them.
 
 Three things can interrupt a run. After a *problem*, such as data that do not fit, the site reports its kind and stays
 out of the run. A *pause* means that the approval has ended or the data have changed. A *rewind* means that the

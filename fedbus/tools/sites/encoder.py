@@ -7,7 +7,7 @@ schema to probe for single rows.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import compress
 from pathlib import Path
@@ -34,6 +34,7 @@ from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.row_labels import labels_of
 from fedbus.data.preparing.text_examples import texts_of, texts_to_classify
 from fedbus.data.preparing.text_windows import windows
+from fedbus.data.sites.persons import find_persons, table_of_users
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.origin import Origin
@@ -84,7 +85,10 @@ class Encoder:
         """Return all examples of a part. Raise SiteProblemError or PreparationError if they do not fit the run."""
         self._run.check()
         examples = self._encoded(part, persons)
-        if persons.recur:
+        if isinstance(part, Mapping):
+            users = table_of_users([entry.user for entry in examples.entries])
+            examples = replace(examples, persons=find_persons([users]))
+        elif persons.recur:
             examples = replace(examples, persons=_of_examples(persons, part, examples))
         if self._graph:
             form = form_of(self._graph.model)

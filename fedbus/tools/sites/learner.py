@@ -53,7 +53,7 @@ class SiteSetup:
         without: columns that it neither describes nor trains on.
         code: its own code: a Python file, or ``flower:FOLDER``.
         python: the interpreter of that code. By default, that of fedbus.
-        min_count: fewest examples behind a number that it sends, or a value that it trains on. Scores need twice as
+        min_count: fewest persons behind a number that it sends, or a value that it trains on. Scores need twice as
             many, because they are sent for each half of the held-out examples.
         shares_min_count: whether that minimum may apply to the total of a masked fit instead.
         keeps_scores: whether it sends no scores at all.

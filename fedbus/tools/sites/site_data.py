@@ -99,7 +99,7 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     else:
         halves = halves_by_content(keys, setup.min_count)
     counts = None
-    if training_persons.recur:
+    if training_persons.recur or held_out_persons.recur:
         counts = PersonCounts(
             training=training_persons.total(len(examples.training.examples)),
             held_out=held_out_persons.total(len(keys)),

@@ -33,7 +33,7 @@ def persons_in(*tables: pd.DataFrame, without: tuple[str, ...] = (), rules: tupl
     for file, rows in zip(files, tables, strict=True):
         rows.to_csv(file, index=False)
     with open_source(files[0], files[1] if files[1:] else None, without, lambda sentence: None) as source:
-        return mapped(source, rules, allowed=("code", "patient_id")).persons
+        return mapped(source, rules, allowed=("code",)).persons
 
 
 def written(*forms: str) -> list[str]:
@@ -96,7 +96,7 @@ def test_the_column_counts_if_it_is_withheld_renamed_or_in_two_files() -> None:
     rows = VISITS.assign(patient_id=PATIENT)
     assert persons_in(rows, without=("patient_id",)).total(200) == 8
     assert persons_in(rows, rules=("patient_id=code",)).total(200) == 8
-    assert persons_in(VISITS.assign(akte=PATIENT), rules=("akte=patient_id",)).total(200) == 8
+    assert persons_in(VISITS.assign(akte_id=PATIENT), rules=("akte_id=patient_id",)).total(200) == 8
     held_out = VISITS.assign(Patient_ID=written("{:03}"))
     assert persons_in(rows, held_out).total(400) == 9
     assert persons_in(rows, rows, without=("patient_id",))[200:].total(200) == 8

@@ -12,6 +12,7 @@ import pandas as pd
 import pytest
 from PIL import Image
 
+import fedbus
 from fedbus.agents.core.learning.calibration import calibration_groups, mean_of
 from fedbus.agents.core.learning.score_sums import classifier_sums
 from fedbus.agents.core.schemas.events import UserEvaluated, UserJoined
@@ -28,8 +29,8 @@ from fedbus.tools.sites.released_data import compare_rows
 from fedbus.tools.sites.site_data import read_examples
 from fedbus.tools.sites.summaries import summary_of
 from tests.unit.tools.sites.test_changed_data import objection
-from tests.unit.tools.sites.test_exact_fits import APPROVED, SHARED, agreed, edit, fit, refusal
-from tests.unit.tools.sites.test_fits import events
+from tests.unit.tools.sites.test_exact_fits import APPROVED, SHARED, agreed, edit, fit, refusal, sites
+from tests.unit.tools.sites.test_fits import command, events
 from tests.unit.tools.sites.test_site_data import agree, code_run, own_folder, site
 
 __all__ = ["own_folder"]
@@ -254,3 +255,39 @@ def test_the_only_patient_with_several_rows_cannot_leave_or_come_alone() -> None
     assert "only 1 person" in objection(rows[VISITS:])
     compare_rows(site("bern", rows[VISITS:]), Path()).remember()
     assert "only 1 person" in objection(rows)
+
+
+def test_the_texts_of_eight_patients_give_a_network_nothing() -> None:
+    notes = [f"Visit {number}: the patient reports no new complaints today" for number in range(500)]
+    rows = pd.DataFrame({"text": notes, "ill": np.arange(500) % 2})
+    agree(site("oslo", rows))
+    for count, trains in ((8, False), (20, True)):
+        lyon = site("lyon", rows.assign(patient_id=np.arange(500) * count // 500))
+        assert read_examples(lyon, code_run())[0].examples.any() == trains
+
+
+def test_the_running_texts_of_eight_patients_give_a_network_nothing() -> None:
+    Path("lyon").mkdir()
+    for number in range(8):
+        Path("lyon", f"patient_{number}.txt").write_text("".join(f"Day {day} of {number}\n" for day in range(100)))
+    agree(lyon := SiteSetup(Path("lyon")), label=None)
+    assert not read_examples(lyon, code_run())[0].examples.any()
+
+
+@pytest.mark.large
+def test_prepared_rows_keep_their_persons() -> None:
+    agree(site("oslo", visits(80)))
+    for count, trains in ((8, False), (40, True)):
+        site("lyon", visits(count))
+        command(f"data prepare lyon.csv --like schema.json --user patient_id --held-out 0.2 -o of_{count}")
+        assert read_examples(SiteSetup(Path(f"of_{count}")), code_run())[0].examples.any() == trains
+
+
+@pytest.mark.large
+def test_a_network_is_scored_only_on_twenty_persons() -> None:
+    agreed([visits(80), visits(19)])
+    run = fedbus.simulate(sites=sites(), like="schema.json", rounds=1)
+    assert {(event.user, event.problem) for event in events(run, UserEvaluated)} == {
+        ("site0", None),
+        ("site1", "few_persons"),
+    }
