@@ -117,9 +117,16 @@ def _is_place(all_words: list[str], part: str) -> bool:
 
 
 def _is_town_and_region(part: str) -> bool:
-    town, _, region = (" ".join(words_in(text)) for text in part.partition(","))
-    is_region = region in word_lists().proper or len(region) == _LONGEST_ABBREVIATION
-    return is_region and town in word_lists().proper
+    towns, comma, region = part.partition(",")
+    if not comma:
+        return False
+    # Hyphens may join the towns of one area.
+    has_town = any(map(_is_proper, (towns, *towns.split("-"))))
+    return has_town and (_is_proper(region) or len("".join(words_in(region))) == _LONGEST_ABBREVIATION)
+
+
+def _is_proper(text: str) -> bool:
+    return " ".join(words_in(text)) in word_lists().proper
 
 
 def _has_title(all_words: list[str], words: tuple[str, ...]) -> bool:

@@ -138,6 +138,7 @@ def test_a_header_decides_where_the_cells_leave_doubt(header: str, cells: str) -
         "German Shepherd;Mixed;America/New_York;America/Los_Angeles",
         "AV block 2;1 AV block;2 Non ST elevation;3 Head CT",
         "via " + "x" * 190 + " 1 mg",
+        "Raleigh-Durham-Cary, NC",
         "daisy;rose;iris;lily;tulip",
         "Ward A;Ward B;Ward C;Ward D;Ward E",
         "E. coli;S. aureus;K. pneumoniae;C. difficile",
