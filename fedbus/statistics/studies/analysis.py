@@ -11,7 +11,7 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
 from fedbus.statistics.fits.row_support import Support
-from fedbus.statistics.studies.expressions import Frame, Mask, values_of
+from fedbus.statistics.studies.expressions import Frame, Mask, are_true, values_of
 from fedbus.statistics.studies.plan import Entry, PlanVariable, StudyPlan
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.results import AnalysisResult
@@ -30,7 +30,13 @@ class SmallCount(NamedTuple):
 
 
 class Part(ABC, Generic[State]):
-    """One site's rows in an analysis. It keeps what several rounds need, such as a design matrix."""
+    """One site's rows in an analysis. It keeps what several rounds need, such as a design matrix.
+
+    Attributes:
+        frame: all rows of the site.
+    """
+
+    frame: Frame
 
     @abstractmethod
     def subsets(self) -> Mapping[str, Mask]:
@@ -43,9 +49,18 @@ class Part(ABC, Generic[State]):
         """Return the variables whose values the sums add up over one set. None stands for all of the entry."""
         return None
 
+    def cells_of(self, variable: PlanVariable) -> Mapping[str, Mask]:
+        """Return each set of rows whose sum of one variable follows from the sums. The plan alone decides the keys."""
+        cells = {}
+        for phrase, mask in self.subsets().items():
+            summed = self.summed_over(phrase)
+            if summed is None or variable in summed:
+                cells[phrase] = mask
+        return cells
+
     @abstractmethod
     def counts(self) -> Floats:
-        """Return the counts from which ``Analysis.small_cells`` decides. Those of several sites add up."""
+        """Return the counts of persons from which ``Analysis.small_cells`` decides. Those of several sites add up."""
 
     def outliers(self, minimum: int) -> Iterator[SmallCount]:
         """Yield the few rows that dominate a sum, if ``counts`` lacks them. A shared minimum does not cover these."""
@@ -62,12 +77,10 @@ class Analysis(ABC, Generic[EntryT, State]):
     Attributes:
         state_type: its defaults are the first state.
         reasons: for each kind of its refusals, the cause and what to do, with a field ``{subject}``.
-        small_cells_advice: how to avoid small cells, if merging levels does not help.
     """
 
     state_type: type[State]
     reasons: ClassVar[Mapping[str, str]] = {}
-    small_cells_advice: ClassVar[str] = ""
 
     def __init__(self, entry: EntryT, plan: StudyPlan) -> None:
         self.entry = entry
@@ -93,8 +106,8 @@ class Analysis(ABC, Generic[EntryT, State]):
         """The length of ``Part.counts``."""
 
     @abstractmethod
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
-        """Yield the small cells in the counts of one site, or in their total."""
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
+        """Yield the small cells in the counts of one site, or in their total. ``unit`` names what was counted."""
 
     @abstractmethod
     def sums_length(self, state: State) -> int:
@@ -115,7 +128,7 @@ class Analysis(ABC, Generic[EntryT, State]):
 
 def are_selected(criteria: Sequence[PlanVariable], frame: Frame) -> Mask:
     """Return which rows meet all criteria. Raise AnalysisRefusedError if that depends on an unfit value."""
-    return _are_kept(criteria, frame, np.ones(frame.rows, bool), lambda values: ~np.isnan(values) & (values != 0))
+    return _are_kept(criteria, frame, np.ones(frame.rows, bool), are_true)
 
 
 def are_complete(variables: Sequence[PlanVariable], frame: Frame, among: Mask) -> Mask:

@@ -17,6 +17,7 @@ from fedbus.statistics.studies.expressions import Frame
 from fedbus.statistics.studies.layout import BY_RULES, UNABLE, WORD_BITS, Layout
 from fedbus.statistics.studies.model import StudyModel
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
+from fedbus.statistics.studies.singled_out import shared_counts
 from fedbus.statistics.studies.subsets import shared_subsets
 
 log = logging.getLogger(__name__)
@@ -36,7 +37,7 @@ class StudyContributor:
     ) -> None:
         self._base = base
         self._site = frame.site
-        self._rows = frame.rows
+        self._frame = frame
         self._sites = len(base.plan.sites)
         self._parts = parts
         self._guard = guard
@@ -53,8 +54,11 @@ class StudyContributor:
         for index in layout.lengths:
             pieces += self._block(model, layout, index)
         if layout.is_first and shared_minimum:
-            differences = shared_subsets(model.analyses).differences(self._parts, self._rows, shared_minimum)
-            pieces.append(np.where(np.isnan(differences), random_sums(len(differences), self._sites), differences))
+            counts = shared_subsets(model.analyses).differences(self._parts, self._frame.rows, shared_minimum)
+            if layout.has_conditions:
+                of_conditions = shared_counts(model.analyses).of_site(self._parts, self._frame, shared_minimum)
+                counts = np.append(counts, of_conditions)
+            pieces.append(np.where(np.isnan(counts), random_sums(len(counts), self._sites), counts))
         return np.concatenate(pieces)
 
     def _block(self, model: StudyModel, layout: Layout, index: int) -> tuple[Floats, Floats]:

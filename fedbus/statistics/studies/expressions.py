@@ -6,11 +6,11 @@ is NaN, and follows R's rules for NA. An unfit value is infinite, and spreads to
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import reduce
 from itertools import pairwise
-from typing import Annotated, Any, Literal, NamedTuple, Self
+from typing import Annotated, Any, Literal, NamedTuple, Self, get_args
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,6 +18,7 @@ from pydantic import Field, FiniteFloat, model_validator
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.statistics.studies.limits import MAX_LEVELS, MAX_LISTED_VALUES, MAX_NAME, MAX_OPERANDS
 
 UNFIT = np.inf
@@ -32,10 +33,11 @@ class Frame:
     columns: Mapping[str, Floats]
     rows: int
     site: int
+    persons: Persons = EACH_ROW
 
     def __getitem__(self, is_kept: Mask) -> Frame:
         columns = {name: values[is_kept] for name, values in self.columns.items()}
-        return Frame(columns, int(np.count_nonzero(is_kept)), self.site)
+        return Frame(columns, int(np.count_nonzero(is_kept)), self.site, self.persons[is_kept])
 
 
 class Constant(Frozen):
@@ -143,6 +145,13 @@ def operands_of(expression: Expression) -> tuple[Expression, ...]:
     return (expression.of,) if isinstance(expression, Among | Groups | Bands) else ()
 
 
+def is_condition(expression: Expression) -> bool:
+    """Return whether an expression compares values, or joins other conditions."""
+    if isinstance(expression, Call):
+        return expression.function in get_args(Logic) and expression.function != "ifelse"
+    return isinstance(expression, Among)
+
+
 def nodes_of(expression: Expression) -> Iterator[Expression]:
     """Yield an expression and all that it contains."""
     yield expression
@@ -158,7 +167,11 @@ def columns_of(*expressions: Expression) -> list[str]:
 
 def values_of(expression: Expression, frame: Frame) -> Floats:
     """Return an expression's value in each row. The result can be the frame's own array."""
-    operands = [values_of(operand, frame) for operand in operands_of(expression)]
+    return values_from(expression, [values_of(operand, frame) for operand in operands_of(expression)], frame)
+
+
+def values_from(expression: Expression, operands: Sequence[Floats], frame: Frame) -> Floats:
+    """Return an expression's value in each row, if its operands have these values."""
     match expression:
         case Constant():
             return np.full(frame.rows, expression.value)
@@ -177,6 +190,11 @@ def values_of(expression: Expression, frame: Frame) -> Floats:
             return _marked(np.select(are_listed, list(range(len(are_listed))), UNFIT), *operands)
         case Bands():
             return _marked(_band_indices(expression, *operands), *operands)
+
+
+def are_true(values: Floats) -> Mask:
+    """Return where a condition holds. It does not where it is missing."""
+    return np.asarray(~np.isnan(values) & (values != 0))
 
 
 def _band_indices(bands: Bands, numbers: Floats) -> Floats:

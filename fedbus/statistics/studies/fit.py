@@ -26,6 +26,7 @@ from fedbus.statistics.studies.model import AnalysisProgress, Cause, SetAside, S
 from fedbus.statistics.studies.reasons import Circumstances
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError, Refusal
 from fedbus.statistics.studies.registry import AnyAnalysis
+from fedbus.statistics.studies.singled_out import shared_counts
 from fedbus.statistics.studies.subsets import shared_subsets
 
 
@@ -77,9 +78,7 @@ class StudyFit(Fit[StudyContributor]):
         progress = StudyProgress(rounds=parent.progress.rounds + 1, stamps=stamps, analyses=tuple(analyses))
         study = replace(parent, progress=progress)
         if layout.is_first and self._minimum:
-            differences = total[layout.end_of_blocks :]
-            refusals = shared_subsets(study.analyses).refusals(differences, study.states.keys(), self._minimum)
-            study = _refusing(study, refusals)
+            study = _refusing(study, _refusals_of_total(study, layout, total, self._minimum))
         study = self._within_limits(study)
 
         if study.open_lengths:
@@ -125,6 +124,20 @@ class StudyFit(Fit[StudyContributor]):
             largest = max(study.open_lengths, key=study.open_lengths.__getitem__)
             study = _refusing(study, {largest: Refusal(kind="many_sums")})
         return study
+
+
+def _refusals_of_total(study: StudyModel, layout: Layout, total: Floats, minimum: int) -> dict[int, Refusal]:
+    """Judge the counts at the end of the first update. An analysis with a small condition blocks no other."""
+    _, differences, of_conditions = np.split(total, [layout.end_of_blocks, layout.end_of_differences])
+    still_open = study.states.keys()
+    subsets = shared_subsets(study.analyses)
+    close = subsets.refusals(differences, still_open, minimum)
+    if not layout.has_conditions:
+        return close
+    small = shared_counts(study.analyses).refusals(of_conditions, still_open, minimum)
+    # A close pair tells the analyst more about the cause.
+    refusals = {index: close.get(index, refusal) for index, refusal in small.items()}
+    return refusals | subsets.refusals(differences, still_open - small.keys(), minimum)
 
 
 def _refused(refusal: Refusal) -> AnalysisProgress:

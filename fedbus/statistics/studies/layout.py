@@ -5,7 +5,7 @@ kinds of refusals, and then the sums. Each site has its own bit in the flags, so
 Under masks, the flags only count the sites.
 
 In the first round, a block's sums say only whether the site has rows. With a shared minimum they also have its counts,
-and the update ends with the differences between subsets.
+and the update ends with the differences between subsets, and with the counts of ``singled_out.py``.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import UNIT, Floats
 from fedbus.statistics.studies.model import Cause, StudyModel
+from fedbus.statistics.studies.singled_out import shared_counts
 from fedbus.statistics.studies.subsets import shared_subsets
 
 BY_RULES = "site_rules"
@@ -46,7 +47,10 @@ class Layout:
         else:
             self.lengths = model.open_lengths
         self.end_of_blocks = 1 + sum(self._flags_length + length for length in self.lengths.values())
-        self.length = self.end_of_blocks + (shared_subsets(model.analyses).length if self.has_counts else 0)
+        self.end_of_differences = self.end_of_blocks + (shared_subsets(model.analyses).length if self.has_counts else 0)
+        self.has_conditions = self.has_counts and model.plan.shares_conditions
+        conditions = len(shared_counts(model.analyses).subjects) if self.has_conditions else 0
+        self.length = self.end_of_differences + conditions
 
     def flags(self, site: int, refusal: str | None) -> Floats:
         """Return the flags with which a site's block begins."""

@@ -176,6 +176,7 @@ class StudyPlan(Frozen):
     columns: tuple[DeclaredColumn, ...] = Field(max_length=limits.MAX_COLUMNS)
     where: Criteria = ()
     entries: tuple[Entry, ...] = Field(min_length=1, max_length=limits.MAX_ANALYSES)
+    shares_conditions: bool = optional(False, "whether the total of a shared minimum has the counts of conditions")
     definitions: tuple[tuple[Name, Text], ...] = Field(default=(), max_length=limits.MAX_COLUMNS)
     """The name and the text of each derived variable, for printing.
 

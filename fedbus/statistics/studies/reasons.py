@@ -24,6 +24,7 @@ from fedbus.statistics.studies.limits import MAX_STUDY_ROUNDS
 from fedbus.statistics.studies.model import Cause
 from fedbus.statistics.studies.plan_checks import variables_of
 from fedbus.statistics.studies.registry import AnyAnalysis
+from fedbus.statistics.studies.singled_out import is_smooth
 
 SHOWN_SITES = 8
 _OF_STUDY = {
@@ -34,8 +35,8 @@ _OF_STUDY = {
     "no_rows": "No site has a complete row that meets the criteria. Check them, and variables that are often missing.",
     "few_masked_sites": f"Fewer than {FEWEST_MASKED_SITES} sites have rows for it, so a total would not hide their "
     "sums. Widen its criteria, or run it without secure aggregation.",
-    "small_total": "In all sites together, '{subject}' has a group of fewer than {minimum} rows.",
-    "few_in_total": "All sites together have too few rows for a minimum of {minimum}, or for so many coefficients. "
+    "small_total": "In all sites together, '{subject}' has a group of fewer than {minimum} {unit}.",
+    "few_in_total": "All sites together have too few {unit} for a minimum of {minimum}, or for so many coefficients. "
     "Widen the criteria, or use fewer terms.",
     "close_subsets": "In all sites together, the rows of {subject} differ by fewer than {minimum}. Give both the same "
     "rows: move their own criteria to the plan's 'where', and add !is.na(COLUMN) for an incomplete column.",
@@ -72,14 +73,17 @@ def reasons_for(analysis: AnyAnalysis, index: int, causes: Collection[Cause], ru
     if "step" in kinds and not (have_all_approved or run.config.share_min_count):
         reasons.append(_with_small_cells(run))
     if "small_total" in kinds:
-        reasons.append(_advice("small_cells", analysis))
+        subjects = [cause.subject for cause in causes if cause.kind == "small_total"]
+        reasons += (_on_small_cell(subject, analysis) for subject in subjects)
     return tuple(dict.fromkeys(map(one_line, reasons)))
 
 
 def _in_words(cause: Cause, analysis: AnyAnalysis, run: Circumstances) -> str:
     reason = analysis.reasons.get(cause.kind) or _OF_STUDY.get(cause.kind, cause.kind)
     sites = some_of([analysis.plan.sites[site] for site in cause.sites], SHOWN_SITES)
-    return reason.format(subject=cause.subject, sites=sites or "one or more sites", minimum=run.config.share_min_count)
+    unit = "persons" if any(answer.counts_persons for answer in run.answers.values()) else "rows"
+    minimum = run.config.share_min_count
+    return reason.format(subject=cause.subject, sites=sites or "one or more sites", minimum=minimum, unit=unit)
 
 
 def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iterator[str]:
@@ -87,7 +91,7 @@ def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iter
     remarks = []
     for site, answer in run.answers.items():
         for remark in answer.remarks:
-            if index in remark.analyses and (cause := _cause_of(remark, answer.min_count)):
+            if index in remark.analyses and (cause := _cause_of(remark, answer)):
                 sites_by_cause[cause].append(site)
                 remarks.append(remark)
     for cause, sites in sites_by_cause.items():
@@ -96,15 +100,19 @@ def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iter
     kinds = dict.fromkeys(remark.kind for remark in remarks if not remark.question)
     if kinds.keys() & (OBSTACLES.keys() - BEYOND_APPROVAL):
         yield _with_small_cells(run)
-    yield from (_advice(kind, analysis) for kind in kinds if kind in _ADVICE)
+    for kind in kinds:
+        if kind == "small_cells":
+            yield from (_on_small_cell(remark.column, analysis) for remark in remarks if remark.kind == kind)
+        elif kind in _ADVICE:
+            yield _advice(kind)
     if "unfit" in kinds and _has_bands(analysis):
         yield "If a value is outside the bands of cut(), add include.lowest = TRUE, or widen the breaks."
 
 
-def _cause_of(remark: Remark, minimum: int) -> str:
+def _cause_of(remark: Remark, answer: FitAnswer) -> str:
     if remark.kind == "may_be_unlisted":
         return f"{quoted(remark.column)} may have a word that the analysis plan does not list"
-    return remark.cause(minimum) if remark.kind in OBSTACLES else ""
+    return remark.cause(answer.min_count, counts_persons=answer.counts_persons) if remark.kind in OBSTACLES else ""
 
 
 def _has_bands(analysis: AnyAnalysis) -> bool:
@@ -112,9 +120,17 @@ def _has_bands(analysis: AnyAnalysis) -> bool:
     return any(isinstance(node, Bands) for variable in variables for node in nodes_of(variable.expression))
 
 
-def _advice(kind: RemarkKind, analysis: AnyAnalysis) -> str:
-    if kind == "small_cells" and analysis.small_cells_advice:
-        return analysis.small_cells_advice
+def _on_small_cell(subject: str, analysis: AnyAnalysis) -> str:
+    """Return how to avoid the small cell of a variable or a criterion."""
+    if any(criterion.text == subject for criterion in analysis.criteria):
+        return "A criterion, and each condition in it, must keep and exclude enough: leave it out, or move its limit."
+    numbers = (variable for variable in variables_of(analysis.entry) if not variable.levels)
+    if any(number.text == subject and not is_smooth(number.expression) for number in numbers):
+        return "Each condition or limit inside a number needs enough on both sides: move it, or use the plain column."
+    return _advice("small_cells")
+
+
+def _advice(kind: RemarkKind) -> str:
     advice = _ADVICE[kind]
     return f"{advice[0].upper()}{advice[1:]}."
 

@@ -1,7 +1,8 @@
 """Find the analyses of a plan whose sets of rows are nearly equal.
 
 The difference of two sums describes the rows that only one of them has. Two sets are *close* if there are such rows,
-but fewer than the minimum, and if their sums share a column. Of two analyses with close sets, the later one is refused.
+but of fewer persons than the minimum, and if their sums share a column. Of two analyses with close sets, the later one
+is refused.
 """
 
 from __future__ import annotations
@@ -12,14 +13,17 @@ from itertools import chain, groupby, islice, zip_longest
 from typing import Any, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.tables.spellings import folded
 from fedbus.statistics.studies.analysis import Analysis, Part
 from fedbus.statistics.studies.expressions import Frame, Mask, columns_of
 from fedbus.statistics.studies.plan import PlanVariable
 from fedbus.statistics.studies.plan_checks import variables_of
 from fedbus.statistics.studies.refusals import Refusal
+from fedbus.statistics.studies.singled_out import Inspection
 
 MAX_SHARED_SUBSETS = 1_000
 """Most sets that are compared in the total of all sites. Their pairs then take 4 MB of an update."""
@@ -35,31 +39,37 @@ class Subset(NamedTuple):
 
 
 class ClosePair(NamedTuple):
-    """Two sets, and the number of rows that only one of them has."""
+    """Two sets, and the number of persons with a row that only one of them has."""
 
     own: Subset
     other: Subset
-    rows: int
+    persons: int
 
 
 class SiteSubsets:
     """Sets of one site's rows, with a bit for each row."""
 
-    def __init__(self, masks: Mapping[Subset, Mask], minimum: int) -> None:
+    def __init__(self, masks: Mapping[Subset, Mask], minimum: int, persons: Persons) -> None:
         self._subsets = [*masks]
         self._owners = np.array([subset.analysis for subset in masks], int)
         self._bits = np.array([np.packbits(mask) for mask in masks.values()])
         self._sizes = np.array([np.count_nonzero(mask) for mask in masks.values()])
         self._minimum = minimum
+        self._persons = persons
+        self._enough_rows = rows_beyond(minimum, persons)
 
     def differences(self, position: int) -> Floats:
-        """Return by how many rows one set differs from each set, up to the minimum. Unrelated sets have that."""
+        """Return in how many persons one set differs from each set, up to the minimum. Unrelated sets have that."""
         differences = np.full(len(self._subsets), float(self._minimum))
-        near_in_size = np.flatnonzero(np.abs(self._sizes - self._sizes[position]) < self._minimum).tolist()
+        near_in_size = np.flatnonzero(np.abs(self._sizes - self._sizes[position]) < self._enough_rows).tolist()
         columns = self._subsets[position].columns
         related = [other for other in near_in_size if not columns.isdisjoint(self._subsets[other].columns)]
-        rows = np.bitwise_count(self._bits[related] ^ self._bits[position]).sum(axis=1)
-        differences[related] = np.minimum(rows, self._minimum)
+        differing = self._bits[related] ^ self._bits[position]
+        counts = np.bitwise_count(differing).sum(axis=1)
+        if self._persons.recur:
+            for index in np.flatnonzero(are_close(counts, self._enough_rows)):
+                counts[index] = self._persons.count(np.flatnonzero(np.unpackbits(differing[index])))
+        differences[related] = np.minimum(counts, self._minimum)
         return differences
 
     def close_pair(self, analysis: int, others: Collection[int]) -> ClosePair | None:
@@ -81,7 +91,9 @@ class SharedSubsets:
         self._plan = analyses[0].plan
         no_rows = Frame({column.name: np.zeros(0) for column in self._plan.columns}, rows=0, site=0)
         self._analyses = analyses
-        subsets = masks_of(analyses, [analysis.part_of(no_rows) for analysis in analyses])
+        subsets = masks_of(
+            analyses, [analysis.part_of(no_rows) for analysis in analyses], with_branches=self._plan.shares_conditions
+        )
         by_analysis = [[*group] for _, group in groupby(subsets, lambda subset: subset.analysis)]
         # The analyses take turns, so that the limit drops only the last sets of those with the most.
         in_turns = filter(None, chain.from_iterable(zip_longest(*by_analysis)))
@@ -93,9 +105,10 @@ class SharedSubsets:
         """Return ``length`` counts for a site with so many rows. They are NaN for the parts that are None."""
         if not self.length:
             return np.zeros(0)
-        masks = masks_of(self._analyses, parts)
+        masks = masks_of(self._analyses, parts, with_branches=self._plan.shares_conditions)
+        persons = next((part.frame.persons for part in parts if part), EACH_ROW)
         empty = np.zeros(rows, bool)
-        own = SiteSubsets({subset: masks.get(subset, empty) for subset in self._subsets}, minimum)
+        own = SiteSubsets({subset: masks.get(subset, empty) for subset in self._subsets}, minimum, persons)
         differences = np.array([*map(own.differences, range(len(self._subsets)))])
         is_refused = np.array([parts[subset.analysis] is None for subset in self._subsets])
         differences[is_refused] = np.nan
@@ -128,15 +141,20 @@ def shared_subsets(analyses: tuple[Analysis[Any, Any], ...]) -> SharedSubsets:
     return SharedSubsets(analyses)
 
 
-def masks_of(analyses: Sequence[Analysis[Any, Any]], parts: Sequence[Part[Any] | None]) -> dict[Subset, Mask]:
-    """Return the sets of a site's parts."""
+def masks_of(
+    analyses: Sequence[Analysis[Any, Any]], parts: Sequence[Part[Any] | None], *, with_branches: bool
+) -> dict[Subset, Mask]:
+    """Return the sets of a site's parts. A number such as ifelse(age > 75, load, 0) has a set for each branch."""
     masks = {}
     for index, part in enumerate(parts):
         if part is None:
             continue
         of_entry = _folded_columns(variables_of(analyses[index].entry))
-        for phrase, mask in part.subsets().items():
-            variables = part.summed_over(phrase)
+        sets = [(phrase, phrase, mask) for phrase, mask in part.subsets().items()]
+        if with_branches:
+            sets += Inspection(analyses[index], part).branches()
+        for cell, phrase, mask in sets:
+            variables = part.summed_over(cell)
             masks[Subset(index, phrase, of_entry if variables is None else _folded_columns(variables))] = mask
     return masks
 
@@ -145,6 +163,11 @@ def _folded_columns(variables: Sequence[PlanVariable]) -> frozenset[str]:
     return frozenset(map(folded, columns_of(*(variable.expression for variable in variables))))
 
 
-def are_close(differences: Floats, minimum: int) -> Mask:
-    """Return which numbers of differing rows are too small."""
+def rows_beyond(minimum: int, persons: Persons) -> int:
+    """Return a number of rows that surely belong to the minimum of persons. Half of them may lack an id."""
+    return 2 * minimum * persons.most_rows if persons.recur else minimum
+
+
+def are_close(differences: NDArray[Any], minimum: int) -> Mask:
+    """Return which numbers of differing persons are too small."""
     return (differences > 0) & (differences < minimum)

@@ -33,6 +33,7 @@ from fedbus.tools.plans.values import Category, Value, are_yes_and_no, code_text
 ColumnType = Literal["number", "yes-no", "date", "category"]
 _TYPES: dict[str, ColumnType] = {"number": "number", "yes-no": "yes-no", "date": "date", "words": "category"}
 """The type for each one that a summary with values can have."""
+AFTER_APPROVAL = "(a site sends it after its own fedbus site approve @summary)"
 _USUAL_PAIRS = [
     pair.split("/")
     for pair in ("no/yes", "No/Yes", "NO/YES", "N/Y", "n/y", "FALSE/TRUE", "False/True", "false/true", "0/1")
@@ -147,7 +148,7 @@ class PlanColumn:
         described = self._shown or usable
         kind = _TYPES.get(guessed_type(described)) if described else None
         if kind is None:
-            raise MistakeError(f"no summary shows the type of {name}; {advice}")
+            raise MistakeError(f"{self._not_shown('type')}; {advice}")
         if kind == "number" and (codings := self._other_codings()):
             raise MistakeError(f"{codings}, or if each code means the same everywhere, {advice}")
         return kind
@@ -192,12 +193,16 @@ class PlanColumn:
                 f'add spellings = "merge" to it in [variables], and otherwise categories = {each}'
             )
 
+    def _not_shown(self, what: str) -> str:
+        clause = f"no summary shows the {what} of {self._name}"
+        return clause if self._by_site else f"{clause} {AFTER_APPROVAL}"
+
     def _categories(self, names: Mapping[str, str]) -> tuple[Category, ...]:
         self._check_spellings(names)
         if names:
             self._check_listed(names)
         elif not self._words:
-            raise MistakeError(f"no summary shows the categories of {self._name}; list them in [variables]")
+            raise MistakeError(f"{self._not_shown('categories')}; list them in [variables]")
         elif self._declaration.misfits == "missing":
             raise MistakeError("rare categories would count as missing without notice; list the categories too")
         else:

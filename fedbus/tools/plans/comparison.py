@@ -206,6 +206,6 @@ def codings_in_words(name: str, codings: str) -> str:
 def withheld_in_words(name: str, sites: Sequence[str]) -> str:
     """Say that these sites do not describe a column, and how they can."""
     return (
-        f"{sites_that(sites, 'takes', 'take')} {name} for an id or free text; to use it other than as a cluster, join "
-        f"there with --allow {quoted(name)}"
+        f"{sites_that(sites, 'takes', 'take')} {name} for an id, personal data or free text; to use it other than as "
+        f"a cluster, join there with --allow {quoted(name)}"
     )

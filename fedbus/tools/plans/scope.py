@@ -15,7 +15,7 @@ from fedbus.statistics.studies.expressions import Constant, Expression, SiteInde
 from fedbus.statistics.studies.limits import MAX_COLUMNS, MAX_NODES, MAX_TEXT
 from fedbus.statistics.studies.plan import DeclaredColumn, PlanVariable
 from fedbus.statistics.studies.plan_checks import PlanError, checked_size
-from fedbus.tools.plans.columns import PlanColumn
+from fedbus.tools.plans.columns import AFTER_APPROVAL, PlanColumn
 from fedbus.tools.plans.functions import value_of
 from fedbus.tools.plans.labels import Labeller
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, located, nearest
@@ -151,7 +151,8 @@ class Scope:
         if not self.has(name):
             if name in ("T", "F"):
                 return condition(Constant(value=float(name == "T")))
-            where = "at any site" if self._summaries else "in [variables], and no site has sent a summary yet"
+            no_summary = f"in [variables], and no site has sent a summary yet {AFTER_APPROVAL}"
+            where = "at any site" if self._summaries else no_summary
             known = [*self._by_name, *(name for name, value in self._values.items() if value), SITE]
             raise MistakeError(f"there is no column {quoted(name)} {where}{nearest(name, known)}")
         if name not in self._values:

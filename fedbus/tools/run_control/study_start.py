@@ -83,7 +83,7 @@ def with_plan(run: PreparedRun, path: Path, summaries: Mapping[str, bytes], note
     is_masked = config.protection is not None
     plan, doubts, notes = checked_plan(path, usable_summaries(summaries), config.sites, is_masked=is_masked, note=note)
     findings = as_findings(doubts, (f"{ON_PLAN}{sentence}." for sentence in notes))
-    return replace(run, sources=_sources_of(plan, config, findings))
+    return replace(run, sources=_sources_of(_for_run(plan, config), config, findings))
 
 
 async def adapted_study(
@@ -138,7 +138,12 @@ def _refers_to_sites(plan: StudyPlan) -> bool:
 
 
 def _for_run(plan: StudyPlan, config: RunConfig) -> StudyPlan:
-    return plan.model_copy(update={"sites": config.sites, "is_masked": config.protection is not None})
+    of_run = {
+        "sites": config.sites,
+        "is_masked": config.protection is not None,
+        "shares_conditions": config.share_min_count is not None,
+    }
+    return plan.model_copy(update=of_run)
 
 
 def _sources_of(plan: StudyPlan, config: RunConfig, findings: tuple[str, ...]) -> SiteSources:

@@ -1,11 +1,13 @@
 """Remember the sets of rows over which a site has sent sums, so that a later plan cannot ask for nearly the same ones.
 
 Each study has a file with the keyed hashes of all rows, as in ``released_data.py``, and a bit for each row and set.
+For each computed number, it has a short *digest* of the value in each row, which is 0 outside the number's rows.
 """
 
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
@@ -14,11 +16,15 @@ from typing import NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.agents.core.learning.small_cells import is_small
 from fedbus.bus.process.files import replacing
 from fedbus.data.sites.content_keys import Keys
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.versions import differing_rows, version_keys
 from fedbus.data.tables.table import Table
+from fedbus.statistics.studies.standing_out import minority
+from fedbus.statistics.studies.subsets import rows_beyond
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.released_data import (
     RELEASED,
@@ -32,6 +38,9 @@ from fedbus.tools.sites.released_data import (
 MAX_STUDIES = 1_000
 MAX_BYTES = 2**30
 """Beyond either limit, the site forgets its oldest studies."""
+_SCRAMBLER = np.uint64(0x9E3779B97F4A7C15)
+"""An odd factor, after which the first bits of a product depend on all bits of a number."""
+_DIGESTS = 2**16 - 1
 Name = TypeVar("Name")
 
 
@@ -50,15 +59,26 @@ class AskedRows(NamedTuple):
     unmasked_question: str | None = None
 
 
+class AskedNumber(NamedTuple):
+    """A computed number: all its rows, its value in each row of the site, and the sets within which it is summed."""
+
+    rows: AskedRows
+    values: Floats
+    cells: Sequence[NDArray[np.bool]]
+
+
 class EarlierSet(NamedTuple):
-    """The run that had a nearly equal set, and the number of differing rows."""
+    """The run that had a nearly equal set or number, and the persons in whom it differs."""
 
     run: str
-    rows: int
+    persons: int
 
 
 class _Study(NamedTuple):
-    """One file. ``hashes`` are sorted, ``bits`` are in their order, and the last four describe each set."""
+    """One file. ``hashes`` are sorted, and ``bits`` and ``digests`` are in their order.
+
+    The fields from ``questions`` to ``bits`` describe each set, and the later ones each number.
+    """
 
     run: NDArray[np.str_]
     plan: NDArray[np.str_]
@@ -68,6 +88,19 @@ class _Study(NamedTuple):
     summed: NDArray[np.str_]
     sizes: NDArray[np.int64]
     bits: NDArray[np.uint8]
+    number_questions: NDArray[np.str_] = np.array([], str)
+    number_columns: NDArray[np.str_] = np.array([], str)
+    digests: NDArray[np.uint16] = np.array([], np.uint16)
+
+    def positions_of(self, hashes: Keys) -> NDArray[np.intp]:
+        """Return where it has each present row, or -1. Equal rows are paired in their order."""
+        order = np.argsort(hashes, kind="stable")
+        ordered = hashes[order]
+        earlier_equals = np.arange(len(hashes)) - ordered.searchsorted(ordered)
+        found = self.hashes.searchsorted(ordered) + earlier_equals
+        positions = np.empty_like(found)
+        positions[order] = np.where(found < self.hashes.searchsorted(ordered, "right"), found, -1)
+        return positions
 
     def hashes_of(self, position: int) -> Keys:
         return self.hashes.compress(np.unpackbits(self.bits[position], count=len(self.hashes)))
@@ -85,6 +118,7 @@ class ReleasedSubsets:
         self._folder = site_folder / RELEASED / "subsets"
         self._setup = setup
         self._source = source.unmapped or source
+        self._persons = source.persons
         self._shared_plan = shared_plan
         self._hashes = cache(self._hashes_by)
 
@@ -112,8 +146,38 @@ class ReleasedSubsets:
                         close.setdefault(name, EarlierSet(str(study.run), count))
         return {name: earlier for name, earlier in close.items() if name not in repeated}
 
-    def remember(self, run: str, asked: Sequence[AskedRows]) -> None:
-        """Record sets. Call it before their sums leave."""
+    def numbers_close_to(self, asked: Mapping[Name, AskedNumber]) -> dict[Name, EarlierSet]:
+        """Return those that differ in only a few persons from an earlier number with a common column."""
+        close: dict[Name, EarlierSet] = {}
+        repeated = set()
+        for study in self._studies() if asked else ():
+            hashes = self._hashes_for(study)
+            if hashes is None or not len(study.digests):
+                continue
+            positions = study.positions_of(hashes)
+            is_own = self._is_own(study)
+            for question, columns, digests in zip(
+                study.number_questions, study.number_columns, study.digests, strict=True
+            ):
+                before = np.append(digests, 0)[positions]
+                for name, number in asked.items():
+                    rows = number.rows
+                    if rows.columns.isdisjoint(columns.split()):
+                        continue
+                    differs = before != _digests(number, hashes)
+                    if question in (rows.question, rows.unmasked_question) and not differs.any():
+                        repeated.add(name)
+                    elif not is_own and (persons := self._few_differing(number, differs, before != 0)):
+                        close.setdefault(name, EarlierSet(str(study.run), persons))
+        return {name: earlier for name, earlier in close.items() if name not in repeated}
+
+    def _few_differing(self, number: AskedNumber, differs: NDArray[np.bool], was_summed: NDArray[np.bool]) -> int:
+        """Return a small count of differing persons in a cell, or 0. Sums over other rows are compared as sets."""
+        counts = (minority(differs[cell], self._persons[cell]) for cell in number.cells if was_summed[cell].all())
+        return next((count for count in counts if is_small(count, self._setup.min_count)), 0)
+
+    def remember(self, run: str, asked: Sequence[AskedRows], numbers: Sequence[AskedNumber] = ()) -> None:
+        """Record sets and numbers. Call it before their sums leave."""
         if not asked:
             return
         key = self._key()
@@ -134,6 +198,9 @@ class ReleasedSubsets:
             summed=np.array([" ".join(sorted(rows.columns)) for rows in asked]),
             sizes=np.array([np.count_nonzero(rows.mask) for rows in asked]),
             bits=np.array([np.packbits(rows.mask[order]) for rows in asked]),
+            number_questions=np.array([number.rows.question for number in numbers], str),
+            number_columns=np.array([" ".join(sorted(number.rows.columns)) for number in numbers], str),
+            digests=np.array([_digests(number, hashes)[order] for number in numbers], np.uint16),
         )
         # A repeated study replaces its file, and so pushes no other out of the record.
         digest = hashlib.sha256(b"".join(array.tobytes() for array in study if array is not study.run))
@@ -145,9 +212,10 @@ class ReleasedSubsets:
     def _differences(
         self, study: _Study, hashes: Keys | None, rows: AskedRows, *, has_same_rows: bool
     ) -> Iterator[tuple[str, int]]:
-        """Yield the question and the differing rows of each earlier set with a common column and a similar size."""
+        """Yield the question and the differing persons of each earlier set with a common column and a similar size."""
         size = int(np.count_nonzero(rows.mask))
-        positions = np.flatnonzero(np.abs(study.sizes - size) < self._setup.min_count).tolist()
+        enough_rows = rows_beyond(self._setup.min_count, self._persons)
+        positions = np.flatnonzero(np.abs(study.sizes - size) < enough_rows).tolist()
         positions = [position for position in positions if rows.columns & {*study.summed[position].split()}]
         if not positions:
             return
@@ -158,7 +226,18 @@ class ReleasedSubsets:
             if has_same_rows:
                 # No row was edited, so each row that leaves the set is another one than those that enter it.
                 count = 2 * count - abs(len(before) - size)
+            if self._persons.recur and 0 < count < enough_rows:
+                count = self._differing_persons(study, position, hashes, rows.mask)
             yield str(study.questions[position]), count
+
+    def _differing_persons(self, study: _Study, position: int, hashes: Keys | None, mask: NDArray[np.bool]) -> int:
+        """Count the persons in whom two sets differ. Rows that the table has lost count as few persons as they can."""
+        before = int(study.sizes[position])
+        if hashes is None:
+            return math.ceil(abs(before - np.count_nonzero(mask)) / self._persons.most_rows)
+        was_in_set = np.unpackbits(study.bits[position], count=len(study.hashes) + 1)[study.positions_of(hashes)] > 0
+        lost = before - np.count_nonzero(was_in_set)
+        return max(self._persons.count(was_in_set != mask), math.ceil(lost / self._persons.most_rows))
 
     def _is_own(self, study: _Study) -> bool:
         return bool(self._shared_plan) and str(study.plan) == self._shared_plan and self._has_same_rows(study)
@@ -189,7 +268,9 @@ class ReleasedSubsets:
     def _studies(self) -> Iterator[_Study]:
         for path in self._newest_first():
             with reading_record(self._folder), path.open("rb") as file, np.load(file) as saved:
-                study = _Study(*(saved[name] for name in _Study._fields))
+                # Earlier versions stored no numbers.
+                arrays = {**_Study._field_defaults, **saved}
+                study = _Study(*(arrays[name] for name in _Study._fields))
             yield study
 
     def _forget_oldest(self) -> None:
@@ -199,3 +280,11 @@ class ReleasedSubsets:
                 path.unlink()
             else:
                 newer_bytes += path.stat().st_size
+
+
+def _digests(number: AskedNumber, hashes: Keys) -> NDArray[np.uint16]:
+    """Return the digest in each row. Single precision drops rounding errors, and adding 0 drops the sign of -0."""
+    with np.errstate(over="ignore"):
+        bits = (number.values.astype(np.float32) + 0).view(np.uint32)
+    scrambled = ((hashes ^ bits) * _SCRAMBLER) >> np.uint64(32)
+    return np.where(number.rows.mask, 1 + scrambled % _DIGESTS, 0).astype(np.uint16)

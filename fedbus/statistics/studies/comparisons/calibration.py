@@ -24,7 +24,7 @@ from fedbus.statistics.studies.comparisons.predictions import PredictorCounts, e
 from fedbus.statistics.studies.expressions import Frame, Mask, values_of
 from fedbus.statistics.studies.models.reasons import REASONS
 from fedbus.statistics.studies.models.rows import RegressionRows
-from fedbus.statistics.studies.plan import CalibrationEntry
+from fedbus.statistics.studies.plan import CalibrationEntry, PlanVariable
 from fedbus.statistics.studies.results.comparisons import CalibrationResult, RiskGroup
 from fedbus.statistics.studies.results.inference import Estimate
 from fedbus.statistics.studies.wide_sums import WIDTH, narrowed, widened
@@ -55,6 +55,7 @@ class CalibrationState(Frozen):
 
 class _CalibrationPart(Part[CalibrationState]):
     def __init__(self, rows: RegressionRows, frame: Frame) -> None:
+        self.frame = frame
         self._rows = rows
         predictors = values_of(predictor_of(rows.regression).expression, frame)
         bands = np.digitize(predictors, _INNER_LOG_ODDS, right=True)
@@ -64,6 +65,9 @@ class _CalibrationPart(Part[CalibrationState]):
     def subsets(self) -> Mapping[str, Mask]:
         return self._rows.subsets() | self._masks
 
+    def cells_of(self, variable: PlanVariable) -> Mapping[str, Mask]:
+        return self._rows.cells_of(variable)
+
     def counts(self) -> Floats:
         patients = [*map(self._fewest_patients, self._members)]
         return np.append(patients, PredictorCounts(self._rows.regression).of(self._rows))
@@ -71,7 +75,7 @@ class _CalibrationPart(Part[CalibrationState]):
     def _fewest_patients(self, band: Indices) -> int:
         """Count the patients of a band's smaller filled cell: those with the event, or those without."""
         has_event = self._rows.events[band] > 0
-        cells = self._rows.patients(band[has_event]), self._rows.patients(band[~has_event])
+        cells = self._rows.persons_in(band[has_event]), self._rows.persons_in(band[~has_event])
         return min(filter(None, cells), default=0)
 
     def sums(self, state: CalibrationState, guard: StepGuard) -> Floats:
@@ -106,11 +110,11 @@ class CalibrationAnalysis(Analysis[CalibrationEntry, CalibrationState]):
         """The length of a site's counts."""
         return len(_NAMES) + self._counts.length
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield the small cells of the validation, and then the bands in which few patients have an outcome."""
         of_bands, of_predictor = np.split(counts, [len(_NAMES)])
-        yield from self._counts.small_cells(of_predictor, minimum)
-        unit = "rows" if self.entry.regression.cluster is None else "patients"
+        yield from self._counts.small_cells(of_predictor, minimum, unit)
+        unit = unit if self.entry.regression.cluster is None else "patients"
         named = zip(_NAMES, map(round, of_bands.tolist()), strict=True)
         small = [
             f"one outcome with {name} in {number_of(count, unit)}" for name, count in named if is_small(count, minimum)

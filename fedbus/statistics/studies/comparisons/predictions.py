@@ -60,11 +60,11 @@ class PredictorCounts:
         """Return the counts of one site."""
         return np.concatenate([self._of_regression.of(rows), self._of_views.of(rows)])
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield the small cells of the regression, and then those of the predictor's parts."""
         of_regression, of_views = np.split(counts, [self._of_regression.length])
-        yield from self._of_regression.small_cells(of_regression, minimum)
-        for cell in self._of_views.small_cells(of_views, minimum):
+        yield from self._of_regression.small_cells(of_regression, minimum, unit)
+        for cell in self._of_views.small_cells(of_views, minimum, unit):
             if cell.subject in self._views:
                 yield SmallCount(self._subject, f"{cell.subject} has {cell.counts}")
 

@@ -21,7 +21,7 @@ from fedbus.statistics.studies.models.design import DesignColumn, term_label, te
 from fedbus.statistics.studies.models.families import FAMILIES, RISK_RATIO, may_model_risks
 from fedbus.statistics.studies.models.reasons import FEWEST_CLUSTERS, REASONS, WIDE_RISK_INTERVALS
 from fedbus.statistics.studies.models.rows import RegressionRows
-from fedbus.statistics.studies.plan import SiteEffectsEntry
+from fedbus.statistics.studies.plan import PlanVariable, SiteEffectsEntry
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.results.comparisons import MetaAnalysis, SiteEffect, SiteEffectsResult
 from fedbus.statistics.studies.results.inference import significance, wald_estimate
@@ -142,6 +142,7 @@ class _InTotals(_Exchange):
 
 class _SiteEffectsPart(Part[SiteEffectsState]):
     def __init__(self, rows: RegressionRows, site: int, survey: Survey, exchange: _Exchange) -> None:
+        self.frame = rows.frame
         self._rows = rows
         self._site = site
         self._survey = survey
@@ -151,6 +152,9 @@ class _SiteEffectsPart(Part[SiteEffectsState]):
 
     def subsets(self) -> Mapping[str, Mask]:
         return self._rows.subsets()
+
+    def cells_of(self, variable: PlanVariable) -> Mapping[str, Mask]:
+        return self._rows.cells_of(variable)
 
     def counts(self) -> Floats:
         return RegressionCounts(self._rows.regression).of(self._rows)
@@ -217,9 +221,9 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
         """The length of a site's counts."""
         return self._counts.length
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield the small cells of the regression."""
-        return self._counts.small_cells(counts, minimum)
+        return self._counts.small_cells(counts, minimum, unit)
 
     def sums_length(self, state: SiteEffectsState) -> int:
         """Return the length of the survey, of all slots, or of the open poolings' sums."""

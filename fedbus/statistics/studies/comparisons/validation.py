@@ -21,7 +21,7 @@ from fedbus.statistics.studies.expressions import Frame, Mask
 from fedbus.statistics.studies.models.families import FAMILIES
 from fedbus.statistics.studies.models.reasons import FEWEST_CLUSTERS, REASONS
 from fedbus.statistics.studies.models.rows import RegressionRows, events_name
-from fedbus.statistics.studies.plan import ValidationEntry
+from fedbus.statistics.studies.plan import PlanVariable, ValidationEntry
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.results.comparisons import ValidationResult, ValidationScore
 from fedbus.statistics.studies.wide_sums import WIDTH, narrowed, widened
@@ -61,6 +61,7 @@ def _blocks(scores: Sequence[Score], state: ValidationState) -> Iterator[tuple[S
 
 class _ValidationPart(Part[ValidationState]):
     def __init__(self, rows: RegressionRows, frame: Frame, scores: Sequence[Score], sites: int) -> None:
+        self.frame = frame
         self._rows = rows
         self._scores = scores
         self._sums_of = {score: score.at_site(rows, frame) for score in scores}
@@ -68,6 +69,9 @@ class _ValidationPart(Part[ValidationState]):
 
     def subsets(self) -> Mapping[str, Mask]:
         return self._rows.subsets()
+
+    def cells_of(self, variable: PlanVariable) -> Mapping[str, Mask]:
+        return self._rows.cells_of(variable)
 
     def counts(self) -> Floats:
         return PredictorCounts(self._rows.regression).of(self._rows)
@@ -124,9 +128,9 @@ class ValidationAnalysis(Analysis[ValidationEntry, ValidationState]):
         """The length of a site's counts."""
         return self._counts.length
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield the small cells."""
-        return self._counts.small_cells(counts, minimum)
+        return self._counts.small_cells(counts, minimum, unit)
 
     def sums_length(self, state: ValidationState) -> int:
         """Return the length of the open scores' sums."""

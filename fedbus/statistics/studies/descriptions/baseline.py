@@ -12,8 +12,9 @@ from functools import cached_property, partial
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats, Integers
-from fedbus.agents.core.learning.small_cells import are_small, dominating, is_nearly_constant, is_small, unusual_count
+from fedbus.agents.core.learning.small_cells import are_small, dominating, is_nearly_constant, is_small, usual_value
 from fedbus.bus.schemas.values import Frozen
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_complete, are_selected
 from fedbus.statistics.studies.descriptions.baseline_cells import BaselineCells, Cells
@@ -30,6 +31,7 @@ from fedbus.statistics.studies.expressions import Frame, Mask, values_of
 from fedbus.statistics.studies.plan import BaselineEntry, PlanVariable
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.results.descriptions import BaselineLine, BaselineResult
+from fedbus.statistics.studies.standing_out import all_and_unusual
 from fedbus.statistics.studies.wide_sums import WIDTH, narrowed, widened
 
 _COUNTS_OF_NUMBER = 2
@@ -58,12 +60,16 @@ class BaselineState(Frozen):
 
 @dataclass(frozen=True)
 class _BaselinePart(Part[BaselineState]):
+    """``table`` counts rows, and ``persons`` the persons in the same cells."""
+
+    frame: Frame
     ungrouped: int
     table: Integers
+    persons: Integers
     moments: list[SiteMoments]
     row_sets: Mapping[str, Mask]
     summed: Mapping[str, Sequence[PlanVariable]]
-    dominating_rows: Sequence[tuple[PlanVariable, int]]
+    dominating_persons: Sequence[tuple[PlanVariable, int]]
 
     def subsets(self) -> Mapping[str, Mask]:
         return self.row_sets
@@ -72,20 +78,30 @@ class _BaselinePart(Part[BaselineState]):
         return self.summed[phrase]
 
     def counts(self) -> Floats:
-        return self.table.ravel().astype(np.float64)
+        return self.persons.ravel().astype(np.float64)
 
     def outliers(self, minimum: int) -> Iterator[SmallCount]:
-        small = {variable: rows for variable, rows in self.dominating_rows if is_small(rows, minimum)}
-        for variable, rows in small.items():
-            yield SmallCount(variable.text, f"values far beyond all others in {number_of(rows, 'rows')}")
+        small = {variable: count for variable, count in self.dominating_persons if is_small(count, minimum)}
+        for variable, count in small.items():
+            yield SmallCount(variable.text, f"values far beyond all others in {self.frame.persons.in_words(count)}")
 
     def sums(self, state: BaselineState, guard: StepGuard) -> Floats:
         if not state.counts:
             rough = np.ravel([moments.rough() for moments in self.moments])
-            return np.concatenate([[self.ungrouped], self.counts(), widened(rough)])
+            return np.concatenate([[self.ungrouped], self.table.ravel(), widened(rough)])
         if len(state.scales) != len(self.moments) or any(scale.unit <= 0 for scale in state.scales):
             raise ValueError("the scales do not fit the table")
         return widened(np.ravel(list(map(SiteMoments.around, self.moments, state.scales))))
+
+
+def with_value_of(variable: PlanVariable) -> str:
+    """Return how the phrase for the rows of a mean begins."""
+    return f"with a value of {quoted(variable.text)}"
+
+
+def _of_numbers(numbers: Floats, persons: Persons) -> tuple[int, int]:
+    """Return the counts of a number in one group."""
+    return all_and_unusual(numbers != usual_value(numbers), persons.count) if len(numbers) else (0, 0)
 
 
 class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
@@ -117,36 +133,49 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
         is_used = are_complete([by] if by else [], frame, is_selected)
         groups = np.zeros(frame.rows, np.int64)
         groups[is_used] = group_indices(by, frame[is_used])
-        width = len(self._groups)
-        lines = [cross_table([groups[is_used]], (width,))]
         moments: list[SiteMoments] = []
-        dominating_rows = []
+        dominating_persons = []
+        filled = []
         row_sets = group_subsets(by, frame, is_used)
         factors = tuple(variable for variable in self.entry.variables if variable.levels)
         summed = dict.fromkeys(row_sets, factors)
         for variable in self.entry.variables:
             is_filled = are_complete([variable], frame, is_used)
             values = values_of(variable.expression, frame)
+            filled.append((is_filled, values[is_filled]))
             if variable.levels:
-                levels = values[is_filled].astype(np.int64)
-                lines.append(cross_table([levels, groups[is_filled]], (len(variable.levels), width)))
                 continue
-            counts = []
-            for group in range(width):
+            for group in range(len(self._groups)):
                 is_summed = is_filled & (groups == group)
                 numbers = values[is_summed]
-                counts.append((len(numbers), unusual_count(numbers)))
                 moments.append(SiteMoments.of(numbers))
-                dominating_rows.append((variable, len(dominating(numbers))))
-                phrase = f"with a value of {quoted(variable.text)}{self._in_group(group)}"
+                dominating_persons.append((variable, frame.persons[is_summed].count(dominating(numbers))))
+                phrase = with_value_of(variable) + self._in_group(group)
                 # Texts can be equal, and no set may replace another.
                 while phrase in row_sets:
                     phrase += f" ({len(row_sets)})"
                 row_sets[phrase] = is_summed
                 summed[phrase] = (variable,)
-            lines.append(np.transpose(counts))
         ungrouped = int(np.count_nonzero(is_selected & ~is_used))
-        return _BaselinePart(ungrouped, np.vstack(lines), moments, row_sets, summed, dominating_rows)
+        table = self._table(groups, is_used, filled, EACH_ROW)
+        persons = self._table(groups, is_used, filled, frame.persons) if frame.persons.recur else table
+        return _BaselinePart(frame, ungrouped, table, persons, moments, row_sets, summed, dominating_persons)
+
+    def _table(
+        self, groups: Integers, is_used: Mask, filled: Sequence[tuple[Mask, Floats]], persons: Persons
+    ) -> Integers:
+        """Return the counts [line, group]. ``filled`` has for each variable the rows with a value, and these values."""
+        width = len(self._groups)
+        lines = [cross_table([groups[is_used]], (width,), persons[is_used])]
+        for variable, (is_filled, values) in zip(self.entry.variables, filled, strict=True):
+            their_groups, their_persons = groups[is_filled], persons[is_filled]
+            if variable.levels:
+                shape = len(variable.levels), width
+                lines.append(cross_table([values.astype(np.int64), their_groups], shape, their_persons))
+                continue
+            members = (their_groups == group for group in range(width))
+            lines.append(np.transpose([_of_numbers(values[rows], their_persons[rows]) for rows in members]))
+        return np.vstack(lines)
 
     def _in_group(self, group: int) -> str:
         return f" in the group {quoted(self._groups[group])}" if self.entry.by else ""
@@ -162,31 +191,32 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
         blocks = np.split(table[1:], np.cumsum(self._heights)[:-1])
         return table[0], list(zip(self.entry.variables, blocks, strict=True))
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield one summary for the small groups, and one for each variable with small cells."""
         sizes, blocks = self._unpacked(counts.astype(np.int64))
         if is_small(sizes.sum(), minimum):
-            yield SmallCount("", number_of(int(sizes.sum()), "usable rows"))
+            yield SmallCount("", number_of(int(sizes.sum()), f"usable {unit}"))
             return
-        if self.entry.by and (texts := list(self._small_counts("only", sizes, are_small(sizes, minimum)))):
+        if self.entry.by and (texts := list(self._small_counts("only", sizes, are_small(sizes, minimum), unit))):
             yield SmallCount(self.entry.by.text, some_of(texts, _SHOWN_CELLS))
         for variable, block in blocks:
-            if texts := list(self._small_in_variable(variable, block, minimum)):
+            if texts := list(self._small_in_variable(variable, block, minimum, unit)):
                 yield SmallCount(variable.text, some_of(texts, _SHOWN_CELLS))
 
-    def _small_in_variable(self, variable: PlanVariable, block: Integers, minimum: int) -> Iterator[str]:
+    def _small_in_variable(self, variable: PlanVariable, block: Integers, minimum: int, unit: str) -> Iterator[str]:
         if variable.levels:
             for level, counts in zip(variable.levels, block, strict=True):
-                yield from self._small_counts(f"{quoted(level)} in", counts, are_small(counts, minimum))
+                yield from self._small_counts(f"{quoted(level)} in", counts, are_small(counts, minimum), unit)
             return
         filled, unusual = block
-        yield from self._small_counts("a value in", filled, are_small(filled, minimum))
+        yield from self._small_counts("a value in", filled, are_small(filled, minimum), unit)
         stand_out = np.array([is_nearly_constant(rows, differing, minimum) for rows, differing in block.T])
-        yield from self._small_counts("another value than the usual one in", unusual, stand_out & (filled >= minimum))
+        stand_out &= filled >= minimum
+        yield from self._small_counts("another value than the usual one in", unusual, stand_out, unit)
 
-    def _small_counts(self, words: str, counts: Integers, is_small: Mask) -> Iterator[str]:
+    def _small_counts(self, words: str, counts: Integers, is_small: Mask, unit: str) -> Iterator[str]:
         for group in np.flatnonzero(is_small).tolist():
-            yield f"{words} {number_of(counts[group], 'rows')}{self._in_group(group)}"
+            yield f"{words} {number_of(counts[group], unit)}{self._in_group(group)}"
 
     def sums_length(self, state: BaselineState) -> int:
         """Ask for the counts with rough sums, and then for exact sums if there are numbers."""

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats, Integers
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.wording import quoted
 from fedbus.statistics.studies.expressions import Frame, Mask, values_of
 from fedbus.statistics.studies.plan import PlanVariable
@@ -36,9 +37,9 @@ def group_subsets(by: PlanVariable | None, frame: Frame, is_used: Mask) -> dict[
     return subsets
 
 
-def cross_table(indices: Sequence[Integers], shape: tuple[int, ...]) -> Integers:
-    """Return how many rows have each combination of indices."""
-    return np.bincount(np.ravel_multi_index(indices, shape), minlength=math.prod(shape)).reshape(shape)
+def cross_table(indices: Sequence[Integers], shape: tuple[int, ...], persons: Persons = EACH_ROW) -> Integers:
+    """Return how many rows have each combination of indices, or how many of their ``persons``."""
+    return persons.counts(np.ravel_multi_index(indices, shape), math.prod(shape)).reshape(shape)
 
 
 def as_counts(total: Floats) -> Integers:

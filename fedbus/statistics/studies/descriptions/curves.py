@@ -15,14 +15,21 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.agents.core.learning.integer_sums import Floats, Integers
 from fedbus.agents.core.learning.small_cells import are_small, is_small
 from fedbus.bus.schemas.values import Frozen
+from fedbus.data.person_counts import UNKNOWN, Persons
 from fedbus.data.wording import listed, number_of
 from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_complete, are_selected
-from fedbus.statistics.studies.descriptions.counting import as_counts, group_indices, group_names, group_subsets
+from fedbus.statistics.studies.descriptions.counting import (
+    as_counts,
+    cross_table,
+    group_indices,
+    group_names,
+    group_subsets,
+)
 from fedbus.statistics.studies.descriptions.grid import NEARLY_ONE, grid_times, placed, step_count
-from fedbus.statistics.studies.descriptions.life_table import LifeTable, survival_estimates
+from fedbus.statistics.studies.descriptions.life_table import LifeTable, from_here_on, survival_estimates
 from fedbus.statistics.studies.descriptions.log_rank import exact_counts, log_rank_length, log_rank_sums, log_rank_test
 from fedbus.statistics.studies.descriptions.medians import Grid, medians_of
 from fedbus.statistics.studies.expressions import Frame, Mask, values_of
@@ -67,16 +74,18 @@ class CurvesState(Frozen):
 
 @dataclass(frozen=True)
 class _CurvesPart(Part[CurvesState]):
+    frame: Frame
     row_sets: Mapping[str, Mask]
     totals: _Totals
     table: LifeTable
     log_rank: Floats
+    persons: Integers
 
     def subsets(self) -> Mapping[str, Mask]:
         return self.row_sets
 
     def counts(self) -> Floats:
-        return np.array([self.table.events, self.table.at_risk], np.float64).ravel()
+        return self.persons.ravel().astype(np.float64)
 
     def sums(self, state: CurvesState, guard: StepGuard) -> Floats:
         return np.concatenate([self.totals, np.ravel(self.table), self.log_rank])
@@ -125,7 +134,23 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
         )
         table = LifeTable.of((groups, steps), self._shape, is_event, is_inner)
         log_rank = log_rank_sums(*exact_counts(times, is_event, groups, len(table.events)))
-        return _CurvesPart(group_subsets(entry.by, frame, is_used), totals, table, log_rank)
+        persons = np.array([table.events, table.at_risk])
+        if frame.persons.recur:
+            events = cross_table([groups[is_event], steps[is_event]], self._shape, used.persons[is_event])
+            persons = np.array([events, self._persons_at_risk(groups, steps - is_inner, used.persons)])
+        return _CurvesPart(frame, group_subsets(entry.by, frame, is_used), totals, table, log_rank, persons)
+
+    def _persons_at_risk(self, groups: Integers, last_steps: Integers, persons: Persons) -> Integers:
+        """Count each person of a group up to the latest step at which any of the person's rows is at risk."""
+        assert persons.indices is not None
+        latest_first = np.argsort(-last_steps, kind="stable")
+        _, firsts = np.unique((persons.indices * self._shape[0] + groups)[latest_first], return_index=True)
+        latest = latest_first[firsts]
+        latest = latest[persons.indices[latest] != UNKNOWN]
+        known = from_here_on(cross_table([groups[latest], last_steps[latest]], self._shape))
+        is_unknown = persons.indices == UNKNOWN
+        unknown_rows = from_here_on(cross_table([groups[is_unknown], last_steps[is_unknown]], self._shape))
+        return np.maximum(known, np.ceil(unknown_rows / persons.most_rows).astype(np.int64))
 
     def _follow_up(self, used: Frame) -> tuple[Floats, Mask]:
         """Return the times, and which have ended in the event, after censoring at the end of the grid."""
@@ -146,14 +171,15 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
         """The events and the numbers at risk."""
         return 2 * math.prod(self._shape)
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield at most one summary for the events, and one for the numbers at risk."""
         events, at_risk = counts.astype(np.int64).reshape(2, *self._shape)
         rows = int(at_risk[:, 0].sum())
         if is_small(rows, minimum):
-            yield SmallCount("", number_of(rows, "usable rows"))
+            yield SmallCount("", number_of(rows, f"usable {unit}"))
             return
-        for variable, cells, things in (self.entry.event, events, "events"), (self.entry.time, at_risk, "rows at risk"):
+        of_events = self.entry.event, events, "events" if unit == "rows" else f"{unit} with an event"
+        for variable, cells, things in of_events, (self.entry.time, at_risk, f"{unit} at risk"):
             is_few = are_small(cells, minimum)
             times = self._grid[is_few.any(axis=0)]
             if len(times):

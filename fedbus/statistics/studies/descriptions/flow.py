@@ -27,13 +27,15 @@ class FlowState(Frozen):
 
 @dataclass(frozen=True)
 class _FlowPart(Part[FlowState]):
+    frame: Frame
     left: Floats
+    persons: Floats
 
     def subsets(self) -> Mapping[str, Mask]:
         return {}
 
     def counts(self) -> Floats:
-        return self.left
+        return self.persons
 
     def sums(self, state: FlowState, guard: StepGuard) -> Floats:
         return self.left
@@ -43,7 +45,6 @@ class FlowAnalysis(Analysis[FlowEntry, FlowState]):
     """Applies the criteria in their order, in one round."""
 
     state_type = FlowState
-    small_cells_advice = "Join a criterion that excludes few rows to another one with &."
 
     @property
     def releases(self) -> str:
@@ -53,26 +54,33 @@ class FlowAnalysis(Analysis[FlowEntry, FlowState]):
     def part_of(self, frame: Frame) -> Part[FlowState]:
         """Count a site's rows. An unfit value matters only in a row that the earlier criteria have kept."""
         left = [frame.rows]
+        removed = []
+        kept = frame
         for criterion in self.criteria:
-            frame = frame[are_selected([criterion], frame)]
-            left.append(frame.rows)
-        return _FlowPart(np.array(left, np.float64))
+            is_kept = are_selected([criterion], kept)
+            removed.append(kept.persons.count(~is_kept))
+            kept = kept[is_kept]
+            left.append(kept.rows)
+        # A criterion can remove only some rows of a person. Each difference must still be the persons whom it concerns.
+        persons = np.cumsum([kept.persons.total(kept.rows), *reversed(removed)], dtype=np.float64)[::-1]
+        return _FlowPart(frame, np.array(left, np.float64), persons)
 
     @property
     def counts_length(self) -> int:
         """The length of ``FlowState.left``."""
         return 1 + len(self.criteria)
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield each criterion that removes or leaves a small count."""
         left = [round(count) for count in counts]
         if is_small(left[0], minimum):
-            yield SmallCount("", f"{number_of(left[0], 'rows')} in all")
+            yield SmallCount("", f"{number_of(left[0], unit)} in all")
             return
         for criterion, (before, after) in zip(self.criteria, pairwise(left), strict=True):
             removed = before - after
             if removed and (removed < minimum or is_small(after, minimum)):
-                yield SmallCount(criterion.text, f"removes {number_of(removed, 'rows')}, and leaves {after:,}")
+                leaves = f", and leaves {after:,}" if unit == "rows" or after < minimum else ""
+                yield SmallCount(criterion.text, f"removes {number_of(removed, unit)}{leaves}")
 
     def sums_length(self, state: FlowState) -> int:
         """Ask for the counts once."""

@@ -83,9 +83,9 @@ class ModelAnalysis(Analysis[ModelEntry, ModelState]):
         """The length of a site's counts."""
         return self._counts.length
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield the small cells."""
-        return self._counts.small_cells(counts, minimum)
+        return self._counts.small_cells(counts, minimum, unit)
 
     def sums_length(self, state: ModelState) -> int:
         """Return the length of the moments, or of the open variants' sums."""

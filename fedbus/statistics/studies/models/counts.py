@@ -1,7 +1,7 @@
 """Count the patients behind a regression's sums, and find its small cells.
 
-The counts cannot depend on the minimum, and those of several sites must add up. They look at one term at a time, so
-they miss two numbers that differ in only a few rows.
+The counts cannot depend on the minimum, and those of several sites must add up. They look at one term at a time, and
+leave what is inside it to ``singled_out.py``.
 """
 
 from __future__ import annotations
@@ -18,11 +18,12 @@ from fedbus.data.wording import number_of, some_of
 from fedbus.statistics.fits.risk_sets import Indices
 from fedbus.statistics.fits.row_support import fewest_rows
 from fedbus.statistics.studies.analysis import SmallCount
-from fedbus.statistics.studies.expressions import Call
+from fedbus.statistics.studies.expressions import Call, Mask
 from fedbus.statistics.studies.models.design import cell_name, cell_shape, design_columns, factors_of, term_name
 from fedbus.statistics.studies.models.families import FAMILIES
 from fedbus.statistics.studies.models.rows import RegressionRows, events_name, is_flag
 from fedbus.statistics.studies.plan import PlanTerm, PlanVariable, Regression
+from fedbus.statistics.studies.standing_out import all_and_unusual
 
 _SHOWN_CELLS = 20
 _OF_ALL_ROWS = 3
@@ -62,13 +63,18 @@ class _TermCounts:
         for cell in np.flatnonzero(np.bincount(cells)):
             members = np.flatnonzero(cells == cell)
             counts[cell] = (
-                self._of_numbers(rows, members, numbers[members]) if self._numbers else rows.patients(members)
+                self._of_numbers(rows, members, numbers[members]) if self._numbers else rows.persons_in(members)
             )
         return counts.ravel()
 
     def _of_numbers(self, rows: RegressionRows, members: Indices, numbers: Floats) -> _Cell:
-        spread = [rows.patients(members[among]) for among in Spread.masks(numbers, centre=0)]
-        return _Cell(rows.patients(members), *spread)._replace(dominating=rows.patients(members[dominating(numbers)]))
+        def persons_in(among: Mask | Indices) -> int:
+            return rows.persons_in(members[among])
+
+        below, at_zero, above, is_unusual = Spread.masks(numbers, centre=0)
+        patients, unusual = all_and_unusual(is_unusual, persons_in)
+        sides = persons_in(below), persons_in(at_zero), persons_in(above)
+        return _Cell(patients, *sides, unusual, persons_in(dominating(numbers)))
 
     def small(self, counts: Floats, minimum: int, unit: str) -> Iterator[str]:
         """Yield each small count in words."""
@@ -94,7 +100,6 @@ class RegressionCounts:
     def __init__(self, regression: Regression) -> None:
         self._regression = regression
         self._family = FAMILIES[regression.family]
-        self._unit = "rows" if regression.cluster is None else "patients"
         alone = [PlanTerm(variables=(variable,)) for variable in self._single_variables()]
         self._terms = [_TermCounts(term) for term in dict.fromkeys([*regression.terms, *alone])]
         self.length = _OF_ALL_ROWS + sum(term.length for term in self._terms)
@@ -112,28 +117,30 @@ class RegressionCounts:
 
     def of(self, rows: RegressionRows) -> Floats:
         """Return the counts of one site."""
-        with_event = 0 if self._family.is_least_squares else rows.patients(np.flatnonzero(rows.events))
-        without = rows.patients(np.flatnonzero(rows.events == 0)) if self._family.is_binary else 0
+        with_event = 0 if self._family.is_least_squares else rows.persons_in(np.flatnonzero(rows.events))
+        without = rows.persons_in(np.flatnonzero(rows.events == 0)) if self._family.is_binary else 0
         with np.errstate(all="ignore"):
             of_terms = [term.of(rows) for term in self._terms]
-        return np.concatenate([[rows.patients(), with_event, without], *of_terms], dtype=np.float64)
+        return np.concatenate([[rows.persons_in(), with_event, without], *of_terms], dtype=np.float64)
 
-    def small_cells(self, counts: Floats, minimum: int) -> Iterator[SmallCount]:
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield at most one small count for each variable or term."""
         if minimum <= 1:
             return
+        if self._regression.cluster is not None:
+            unit = "patients"
         ends = np.cumsum([_OF_ALL_ROWS, *(term.length for term in self._terms)])
         of_all, *of_terms = np.split(counts, ends[:-1])
         patients, with_event, without = map(round, of_all)
         found = {}
         if patients < (needed := fewest_rows(self._parameters(of_terms), minimum)):
-            found[""] = f"{number_of(patients, f'usable {self._unit}')}, and the rules need {needed}"
+            found[""] = f"{number_of(patients, f'usable {unit}')}, and the rules need {needed}"
         if patients and not self._family.is_least_squares and with_event < minimum:
-            found[events_name(self._regression)] = f"an event in {number_of(with_event, self._unit)}"
+            found[events_name(self._regression)] = f"an event in {number_of(with_event, unit)}"
         elif patients and self._family.is_binary and without < minimum:
-            found[events_name(self._regression)] = f"no event in {number_of(without, self._unit)}"
+            found[events_name(self._regression)] = f"no event in {number_of(without, unit)}"
         for counted, of_term in zip(self._terms, of_terms, strict=True):
-            if texts := list(counted.small(of_term, minimum, self._unit)):
+            if texts := list(counted.small(of_term, minimum, unit)):
                 found.setdefault(term_name(counted.term), some_of(texts, _SHOWN_CELLS))
         yield from map(SmallCount._make, found.items())
 

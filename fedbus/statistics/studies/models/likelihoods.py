@@ -81,8 +81,11 @@ class Evaluation(ABC):
         """Return on how many patients the sums rest."""
         support = Support()
         # In least squares, no predictor changes a weight, so none is extreme.
-        predictors = np.zeros(0) if self._rows.family.is_least_squares else self._predictors
-        support.add(self._rows.by_patient(self._weights)[None], predictors[None])
+        predictors = np.zeros(len(self._rows)) if self._rows.family.is_least_squares else self._predictors
+        if self._rows.counts_persons:
+            support.add(self._weights[None], predictors[None], self._rows.persons)
+        else:
+            support.add(self._rows.by_patient(self._weights)[None], predictors[None])
         return support
 
     def score_products(self) -> Floats:

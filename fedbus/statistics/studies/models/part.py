@@ -16,6 +16,7 @@ from fedbus.statistics.studies.models.moments import Moments
 from fedbus.statistics.studies.models.rows import RegressionRows
 from fedbus.statistics.studies.models.state import ModelState, Pooled, VariantState
 from fedbus.statistics.studies.models.variants import Layout, Variant, can_retreat
+from fedbus.statistics.studies.plan import PlanVariable
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.wide_sums import WIDTH, widened
 
@@ -27,6 +28,7 @@ class ModelPart(Part[ModelState]):
     """One site's ``rows`` in a model, in a study with so many ``sites``."""
 
     def __init__(self, rows: RegressionRows, layout_of: Callable[[Pooled], Layout], sites: int) -> None:
+        self.frame = rows.frame
         self.rows = rows
         self._layout_of = layout_of
         self._sites = sites
@@ -35,6 +37,10 @@ class ModelPart(Part[ModelState]):
     def subsets(self) -> Mapping[str, Mask]:
         """Return the sets of rows over which the sums add up."""
         return self.rows.subsets()
+
+    def cells_of(self, variable: PlanVariable) -> Mapping[str, Mask]:
+        """Return the sets of rows within which the sums add up one variable."""
+        return self.rows.cells_of(variable)
 
     def counts(self) -> Floats:
         """Return the counts of patients."""

@@ -8,25 +8,36 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.agents.core.learning.small_cells import is_small
 from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, RemarkKind
 from fedbus.data.tables.questions import Question
-from fedbus.data.wording import number_of, short
+from fedbus.data.tables.spellings import folded
+from fedbus.data.wording import short
 from fedbus.statistics.fits.row_support import Support
 from fedbus.statistics.studies.analysis import Part
+from fedbus.statistics.studies.descriptions.baseline import with_value_of
 from fedbus.statistics.studies.expressions import ColumnValue, columns_of
 from fedbus.statistics.studies.model import StudyModel
-from fedbus.statistics.studies.plan import ModelEntry, ValidationEntry
+from fedbus.statistics.studies.plan import ModelEntry, PlanVariable, ValidationEntry
 from fedbus.statistics.studies.plan_checks import columns_used, variables_of
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.statistics.studies.registry import AnyAnalysis, analysis_of
+from fedbus.statistics.studies.singled_out import (
+    WITH_OTHER_CRITERIA,
+    Inspection,
+    SingledOut,
+    comparisons,
+    inspections_of,
+)
 from fedbus.statistics.studies.subsets import SiteSubsets, Subset, masks_of
 from fedbus.tools.sites.fits.guards import step_objection
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
-from fedbus.tools.sites.released_subsets import AskedRows, ReleasedSubsets
+from fedbus.tools.sites.released_subsets import AskedNumber, AskedRows, ReleasedSubsets
 from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.plain_words import PlainWords, name_in_words
 from fedbus.tools.sites.studies.reading import ReadFrame
@@ -34,6 +45,7 @@ from fedbus.tools.sites.studies.screen import is_kept_back
 
 _SHOWN_VARIABLE = 80
 _ROUNDS_TO_FIRST_STEP = 2
+_OF_FEW = ("small_cells", "outliers", "few_rows")
 
 
 class Obstacle(NamedTuple):
@@ -53,12 +65,14 @@ class Judged:
         found: all its obstacles.
         unapproved: those that stop it without ``--small-cells``, as far as the analyst may learn them.
         holding: those that stop it under the present decision.
+        singles_out: whether one of its expressions sets a few persons apart.
     """
 
     columns: list[str]
     found: list[Obstacle] = field(default_factory=list)
     unapproved: list[Obstacle] = field(default_factory=list)
     holding: list[Obstacle] = field(default_factory=list)
+    singles_out: bool = False
 
     @property
     def lasting(self) -> list[Obstacle]:
@@ -85,7 +99,9 @@ class StudyAdmission:
         self.applies_rules = not (self.is_shared or run.has_approved_small_cells)
         self.judged = [Judged(columns_used(entry, self.plan)) for entry in self.plan.entries]
         self._asked = base.analyses
-        reworded = PlainWords(self.plan).reworded_plan()
+        self._persons = read.frame.persons
+        self._words = PlainWords(self.plan)
+        reworded = self._words.reworded_plan()
         self._reworded = [analysis_of(entry, reworded) for entry in reworded.entries]
         self._released: set[int] = set()
         self._record = None
@@ -95,10 +111,12 @@ class StudyAdmission:
 
         # The site judges in its own words. Texts of the coordinator could mislead the operator, or hide a set.
         judged_parts = [self._judge_alone(index) for index in range(len(self.judged))]
-        masks = masks_of(self._reworded, judged_parts)
+        masks = masks_of(self._reworded, judged_parts, with_branches=True)
+        self._inspections = inspections_of(self._reworded, judged_parts)
         self.masks = {subset: mask for subset, mask in masks.items() if mask.any()}
         self._compare_with_earlier_studies()
         self._compare_within_plan()
+        self._compare_numbers()
         self.parts: list[Part[Any] | None] = []
         for index, judged in enumerate(self.judged):
             judged.unapproved = self._without_approval(index)
@@ -114,6 +132,13 @@ class StudyAdmission:
             return False
         return any(obstacle.kind not in BEYOND_APPROVAL for judged in self.judged for obstacle in judged.holding)
 
+    def is_judged_in_total(self, index: int) -> bool:
+        """Return whether the total has an analysis's counts. If it lacks some, the site applies its own minimum."""
+        if not self.is_shared or self.plan.shares_conditions:
+            return self.is_shared
+        inspection = self._inspections[index]
+        return not (self.judged[index].singles_out or (inspection and any(inspection.branches())))
+
     def release(self, indices: Collection[int]) -> set[int]:
         """Record the sets of analyses before their first sums leave. Return those that the site refuses after all.
 
@@ -125,9 +150,11 @@ class StudyAdmission:
         refused = set()
         if not self.run.has_approved_small_cells:
             refused = {subset.analysis for subset in self._record.close_to(self._rows_of(new))}
+            refused |= {index for index, _ in self._record.numbers_close_to(self._numbers_of(new))}
         for index in refused:
             self.parts[index] = None
-        self._record.remember(self.run.started.run, [*self._rows_of(new - refused).values()])
+        sets, numbers = self._rows_of(new - refused), self._numbers_of(new - refused)
+        self._record.remember(self.run.started.run, [*sets.values()], [*numbers.values()])
         self._released |= new
         return refused
 
@@ -160,8 +187,11 @@ class StudyAdmission:
             judged.found += self._columns_behind(analysis, subject)
             return None
         if self.setup.min_count > 1:
-            judged.found += self._small_cells(index, part)
+            counts = part.counts()
+            judged.found += self._small_cells(index, counts)
             judged.found += self._outliers(index, part)
+            if counts.any():
+                self._note_small(index, Inspection(analysis, part).counts())
             may_step = not judged.found and any(mask.any() for mask in part.subsets().values())
             if may_step and (objection := _first_step_objection(analysis, part, self.setup.min_count)):
                 judged.found.append(Obstacle("few_rows", "", objection))
@@ -176,12 +206,13 @@ class StudyAdmission:
             if fact.kind == "unfit" and fact.column in columns:
                 yield Obstacle("unfit", fact.column, f"{name_in_words(fact.column)} has invalid values")
 
-    def _small_cells(self, index: int, part: Part[Any]) -> Iterator[Obstacle]:
-        counts = part.counts()
+    def _small_cells(self, index: int, counts: Floats) -> Iterator[Obstacle]:
         if not counts.any():
             return
-        as_asked = self._asked[index].small_cells(counts, self.setup.min_count)
-        for cell in self._reworded[index].small_cells(counts, self.setup.min_count):
+        asked = self._asked[index]
+        # Two terms of the analyst, such as x and I(x), can be one in the site's words.
+        as_asked = asked.small_cells(counts, self.setup.min_count) if asked.counts_length == len(counts) else iter(())
+        for cell in self._reworded[index].small_cells(counts, self.setup.min_count, self._persons.noun):
             subject = next(as_asked, cell).subject
             if cell.subject:
                 heading = (
@@ -190,6 +221,31 @@ class StudyAdmission:
                 yield Obstacle("small_cells", subject, heading + cell.counts)
             else:
                 yield Obstacle("few_rows", "", cell.counts)
+
+    def _note_small(self, index: int, counts: Iterable[SingledOut]) -> None:
+        """Note the first small count of each variable, unless the operator reads of its few rows anyway."""
+        judged = self.judged[index]
+        for counted in counts:
+            self.run.check()
+            if not is_small(counted.persons, self.setup.min_count):
+                continue
+            judged.singles_out = True
+            subject = self._as_asked(index, counted.variable.text)
+            known = {obstacle.subject for obstacle in judged.found if obstacle.kind in _OF_FEW}
+            is_told = bool(known) if counted.words == WITH_OTHER_CRITERIA else not known.isdisjoint({subject, ""})
+            if not is_told:
+                judged.found.append(Obstacle("small_cells", subject, self._in_words(counted)))
+
+    def _in_words(self, counted: SingledOut) -> str:
+        part, other = (
+            short(self._words.operand(node), _SHOWN_VARIABLE) if node else "" for node in (counted.node, counted.other)
+        )
+        sentence = f"{part} {counted.words.format(other)} only {self._persons.in_words(counted.persons)}"
+        if cell := counted.cell.removeprefix(with_value_of(counted.variable)).strip():
+            sentence += f" ({short(cell, _SHOWN_VARIABLE)})"
+        if counted.node == counted.variable.expression:
+            return sentence
+        return f"in {short(counted.variable.text, _SHOWN_VARIABLE)}, {sentence}"
 
     def _outliers(self, index: int, part: Part[Any]) -> Iterator[Obstacle]:
         for cell in part.outliers(self.setup.min_count):
@@ -209,6 +265,7 @@ class StudyAdmission:
         question = analysis.plan.model_copy(
             update={
                 "title": "",
+                "shares_conditions": False,
                 "definitions": tuple(self.plan.derived),
                 "is_masked": is_masked,
                 "sites": self.plan.sites if is_masked else (),
@@ -227,21 +284,39 @@ class StudyAdmission:
             if subset.analysis in questions
         }
 
+    def _numbers_of(self, indices: Collection[int]) -> dict[tuple[int, PlanVariable], AskedNumber]:
+        numbers = {}
+        for index in indices:
+            inspection = self._inspections[index]
+            for computed in inspection.computed() if inspection else ():
+                question = self._question(index, is_masked=self.plan.is_masked)
+                columns = frozenset(map(folded, columns_of(computed.variable.expression)))
+                rows = AskedRows(question, columns, computed.is_covered, self._question(index, is_masked=False))
+                numbers[index, computed.variable] = AskedNumber(rows, computed.values, [*computed.cells.values()])
+        return numbers
+
     def _compare_with_earlier_studies(self) -> None:
         if self._record is None:
             return
         sentences: dict[int, str] = {}
         for subset, earlier in self._record.close_to(self._rows_of(range(len(self.judged)))).items():
             other = f"rows that went into the study {earlier.run}"
-            sentences.setdefault(subset.analysis, _difference_in_words(subset, earlier.rows, other))
+            sentences.setdefault(subset.analysis, self._difference_in_words(subset, earlier.persons, other))
+        numbers = self._numbers_of(range(len(self.judged))) if self._record.has_other_studies() else {}
+        for (index, variable), earlier in self._record.numbers_close_to(numbers).items():
+            apart = (
+                f"differs in only {self._persons.in_words(earlier.persons)} from a number of the study {earlier.run}"
+            )
+            sentences.setdefault(index, f"{short(variable.text, _SHOWN_VARIABLE)} {apart}")
         for index, sentence in sentences.items():
             self.judged[index].found.append(Obstacle("earlier_subsets", "", sentence))
 
     def _compare_within_plan(self) -> None:
         minimum = self.setup.min_count
-        subsets = SiteSubsets(self.masks, minimum)
+        subsets = SiteSubsets(self.masks, minimum, self._persons)
         # Two small cells are usually close too, which the operator need not read.
-        large = SiteSubsets({subset: mask for subset, mask in self.masks.items() if mask.sum() >= minimum}, minimum)
+        of_many = {subset: mask for subset, mask in self.masks.items() if self._persons.count(mask) >= minimum}
+        large = SiteSubsets(of_many, minimum, self._persons)
         admitted: list[int] = []
         for index, judged in enumerate(self.judged):
             self.run.check()
@@ -254,9 +329,24 @@ class StudyAdmission:
             if pair:
                 other = f"{_rows_in_words(pair.other)} of {numbered([pair.other.analysis])}"
                 name = "" if is_stopped else self.plan.entries[pair.other.analysis].name
-                judged.found.append(Obstacle("close_subsets", name, _difference_in_words(pair.own, pair.rows, other)))
+                sentence = self._difference_in_words(pair.own, pair.persons, other)
+                judged.found.append(Obstacle("close_subsets", name, sentence))
             if not judged.found:
                 admitted.append(index)
+
+    def _compare_numbers(self) -> None:
+        # Whether a guess is right must not show in another analysis.
+        inspections = [
+            None if any(obstacle.kind == "rare_words" for obstacle in judged.found) else inspection
+            for judged, inspection in zip(self.judged, self._inspections, strict=True)
+        ]
+        are_close = [any(obstacle.kind == "close_subsets" for obstacle in judged.found) for judged in self.judged]
+        for index, counted in comparisons(inspections, self._reworded, self.read.frame):
+            if self.is_shared or not are_close[index]:
+                self._note_small(index, [counted])
+
+    def _difference_in_words(self, own: Subset, persons: int, other: str) -> str:
+        return f"only {self._persons.in_words(persons)} apart: {_rows_in_words(own)} here, and {other}"
 
     def _without_approval(self, index: int) -> list[Obstacle]:
         found = self.judged[index].found
@@ -264,7 +354,7 @@ class StudyAdmission:
         guesses = [obstacle for obstacle in found if obstacle.kind == "rare_words"]
         if guesses:
             return self._guess_in_total(index) if self.is_shared else guesses
-        if self.is_shared:
+        if self.is_judged_in_total(index):
             # The total has no counts of earlier studies, and all other sites may have the same rows as then.
             return [obstacle for obstacle in found if obstacle.kind in BEYOND_APPROVAL | BEYOND_TOTAL]
         # The pair of an analysis that is stopped anyway has no subject, because its partner may have a guessed word.
@@ -281,10 +371,6 @@ class StudyAdmission:
 
 def _rows_in_words(subset: Subset) -> str:
     return f"the rows ({short(subset.phrase, _SHOWN_VARIABLE)})" if subset.phrase else "the rows"
-
-
-def _difference_in_words(own: Subset, rows: int, other: str) -> str:
-    return f"only {number_of(rows, 'rows')} apart: {_rows_in_words(own)} here, and {other}"
 
 
 def _first_step_objection(analysis: AnyAnalysis, part: Part[Any], min_count: int) -> str:

@@ -1,6 +1,6 @@
 """Outline a site's columns for its join, so that other codes and units are found even without a summary.
 
-An outline rests only on values that at least the site's minimum of rows share. Under masks it has only the codes,
+An outline rests only on values that at least the site's minimum of persons share. Under masks it has only the codes,
 because the other parts are rough versions of the sums that the masks hide.
 """
 
@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import LARGEST_CODE, ColumnOutline
+from fedbus.data.person_counts import Persons
 from fedbus.data.sites.region_columns import has_region_name
 from fedbus.data.sites.sums import number_in
 from fedbus.statistics.studies.plan import DeclaredColumn
@@ -51,15 +52,17 @@ def outlines_of(admission: StudyAdmission) -> Iterator[ColumnOutline]:
     sample = np.random.default_rng(0).choice(rows, _MOST_ROWS, replace=False) if rows > _MOST_ROWS else slice(None)
     for index, column in enumerate(admission.plan.columns):
         if column.name in answered and not has_region_name(column.name):
-            numbers = _numbers_of(column, read.frame.columns[column.name][sample])
-            outline = _outline(index, column, numbers, admission)
+            values = read.frame.columns[column.name][sample]
+            is_filled = np.isfinite(values)
+            numbers = _numbers_of(column, values[is_filled])
+            persons = read.frame.persons[sample][is_filled][: len(numbers)]
+            outline = _outline(index, column, numbers, persons, admission)
             if outline != ColumnOutline(column=index):
                 yield outline
 
 
 def _numbers_of(column: DeclaredColumn, values: Floats) -> Floats:
-    """Return the filled cells as numbers. Words, dates and ids give none."""
-    values = values[np.isfinite(values)]
+    """Return filled cells as numbers. Words, dates and ids give none."""
     if column.type in ("number", "yes-no"):
         return values
     codes = [number_in(category) for category in column.categories]
@@ -68,25 +71,29 @@ def _numbers_of(column: DeclaredColumn, values: Floats) -> Floats:
     return np.array(codes, np.float64)[values.astype(np.intp)]
 
 
-def _outline(index: int, column: DeclaredColumn, numbers: Floats, admission: StudyAdmission) -> ColumnOutline:
+def _outline(
+    index: int, column: DeclaredColumn, numbers: Floats, persons: Persons, admission: StudyAdmission
+) -> ColumnOutline:
     minimum = max(1, admission.setup.min_count)
     values, counts = np.unique(numbers, return_counts=True)
-    codes = _codes(values, counts, minimum)
+    is_frequent = (persons.counts(values.searchsorted(numbers)) if persons.recur else counts) >= minimum
+    codes = _codes(values, counts, is_frequent)
+    filled = persons.total(len(numbers))
     outline = ColumnOutline(column=index, codes=codes)
-    if admission.plan.is_masked or len(numbers) < max(_FEWEST_CELLS, _MINIMA_FOR_SHARES * minimum):
+    if admission.plan.is_masked or filled < max(_FEWEST_CELLS, _MINIMA_FOR_SHARES * minimum):
         return outline
 
     usual = values[counts.argmax()]
-    others = len(numbers) - int(counts.max())
+    others = persons.count(numbers != usual)
     # With approved small cells, the sums show how many rows have the other value.
     fewest_shown = 1 if admission.run.has_approved_small_cells else minimum
     size = _size(numbers) if column.type == "number" else None
     if others < fewest_shown:
-        is_constant = len(numbers) >= _MINIMA_FOR_CONSTANT * fewest_shown
+        is_constant = filled >= _MINIMA_FOR_CONSTANT * fewest_shown
         return outline.model_copy(update={"spread": "constant" if is_constant else None})
     if counts.max() < _USUAL * len(numbers):
         return outline.model_copy(update={"spread": "even", "size": size})
-    is_of_two = _is_code(usual) and np.count_nonzero(counts >= minimum) <= 2
+    is_of_two = _is_code(usual) and is_frequent[counts.argmax()] and np.count_nonzero(is_frequent) <= 2
     return outline.model_copy(update={"spread": "uneven", "usual": int(usual) if is_of_two else None})
 
 
@@ -94,9 +101,8 @@ def _is_code(number: float) -> bool:
     return float(number).is_integer() and abs(number) <= LARGEST_CODE
 
 
-def _codes(values: Floats, counts: NDArray[np.intp], minimum: int) -> tuple[int, ...]:
+def _codes(values: Floats, counts: NDArray[np.intp], is_frequent: NDArray[np.bool]) -> tuple[int, ...]:
     """Return the frequent values, if they are small whole numbers and nearly all cells have one."""
-    is_frequent = counts >= minimum
     if counts[is_frequent].sum() < _CODED * counts.sum() or not all(map(_is_code, values[is_frequent])):
         return ()
     codes = tuple(map(int, values[is_frequent]))

@@ -21,6 +21,7 @@ from fedbus.statistics.studies.expressions import (
     Groups,
     Missing,
     SiteIndex,
+    is_condition,
 )
 from fedbus.statistics.studies.limits import MAX_NAME, MAX_TEXT
 from fedbus.statistics.studies.plan import DeclaredColumn, PlanVariable, StudyPlan
@@ -28,7 +29,6 @@ from fedbus.statistics.studies.plan import DeclaredColumn, PlanVariable, StudyPl
 _COMPARISONS = {"==": "is", "!=": "is not", "<": "is below", "<=": "is at most", ">": "is above", ">=": "is at least"}
 _CONNECTIVES = {"&": "and", "|": "or"}
 _ARITHMETIC = ("+", "-", "*", "/", "^")
-_CONDITIONS = (*_COMPARISONS, *_CONNECTIVES, "!", "is.na")
 _PLAIN_NAME = re.compile(r"[A-Za-z][\w.]*", re.ASCII)
 _FIRST_DAY = date(1970, 1, 1)
 _MOST_DAYS = 700_000
@@ -103,7 +103,7 @@ class PlainWords:
         """Return an expression in words, and in brackets if it has several parts."""
         is_compound = isinstance(expression, Among | Groups | Bands)
         if isinstance(expression, Call):
-            is_compound = expression.function in (*_ARITHMETIC, *_CONDITIONS, "ifelse")
+            is_compound = is_condition(expression) or expression.function in (*_ARITHMETIC, "ifelse")
         return f"({self.of(expression)})" if is_compound else self.of(expression)
 
     def _call(self, call: Call) -> str:
@@ -144,8 +144,7 @@ class PlainWords:
                 return self._any_of(of.groups[int(value)], of.of)
             case Bands() if value in range(len(of.breaks) - 1):
                 return self._bands(of)[int(value)]
-        is_condition = isinstance(of, Among) or (isinstance(of, Call) and of.function in _CONDITIONS)
-        if is_condition and value in (0, 1):
+        if is_condition(of) and value in (0, 1):
             return "true" if value else "false"
         return number_in_words(value)
 

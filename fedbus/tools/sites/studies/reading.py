@@ -12,7 +12,7 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import CodedLabels, RemarkKind
 from fedbus.data.checks.codes import codes_among
-from fedbus.data.checks.repeated_persons import repeated_persons_in
+from fedbus.data.person_counts import Persons
 from fedbus.data.sites.single_cells import ReadColumn, are_among, cells_of, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.content import Contents
@@ -45,6 +45,7 @@ class ColumnFact(NamedTuple):
     sentence: str
     rows: int = 0
     question: Question | None = None
+    persons: int = 0
 
 
 @dataclass(frozen=True)
@@ -57,7 +58,6 @@ class ReadFrame:
         questions: the cells of each column that allow two readings.
         labels: the value labels for the coordinator to compare.
         facts: cells that do not fit, and doubts about a column.
-        persons: an index of each row's person and the column with them, if persons have several rows.
     """
 
     source: SiteSource
@@ -65,7 +65,6 @@ class ReadFrame:
     unusable: dict[str, ColumnFact]
     guessed: dict[str, ColumnFact]
     facts: list[ColumnFact]
-    persons: tuple[Floats, str] | None
     questions: dict[str, list[OpenQuestion]] = field(default_factory=dict)
     labels: list[CodedLabels] = field(default_factory=list)
 
@@ -83,12 +82,12 @@ def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
         rows = sum(len(file.table) for file in files)
         check_memory(setup.data, _COPIES * np.dtype(np.float64).itemsize * rows * len(plan.columns))
         columns: dict[str, Floats] = {}
-        frame = Frame(columns, rows, plan.sites.index(run.site))
-        read = ReadFrame(source, frame, unusable={}, guessed={}, facts=[], persons=_persons(source))
+        frame = Frame(columns, rows, plan.sites.index(run.site), source.persons)
+        read = ReadFrame(source, frame, unusable={}, guessed={}, facts=[])
         for column in plan.columns:
             run.check()
             try:
-                parts = _parts_of(column, files, setup)
+                parts = _parts_of(column, files, setup, source.persons)
             except SiteProblemError as error:
                 kind: RemarkKind = "missing_column" if error.problem == "missing_column" else "unfit"
                 sentence = f"{error.message}; {error.hint}".replace("the schema", "the plan")
@@ -105,7 +104,10 @@ def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
 class _FileColumn:
     """A column in one file. ``is_invalid`` excludes the cells that the plan lists as missing."""
 
-    def __init__(self, column: DeclaredColumn, table: Table, notation: Notation, min_count: int) -> None:
+    def __init__(
+        self, column: DeclaredColumn, table: Table, notation: Notation, min_count: int, persons: Persons
+    ) -> None:
+        self._persons = persons
         self._declared = declared = as_in_schema(column)
         table_fit.check_width(table, declared)
         self.table = table
@@ -117,7 +119,8 @@ class _FileColumn:
         self.has_rare_word = self._have_rare_word(min_count)
         # Rare words count here whether or not the plan lists them, so that a guess cannot tip the verdict.
         has_other_type = self.read.is_invalid & (self.has_rare_word | ~self.is_listed_as_missing)
-        table_fit.check_type(table, declared, ReadColumn(self.read.source, self.read.values, has_other_type), min_count)
+        by_type = ReadColumn(self.read.source, self.read.values, has_other_type)
+        table_fit.check_type(table, declared, by_type, min_count, persons)
 
     def _are_among(self, cells: Sequence[float | str]) -> Mask:
         keys = {word_key(str(cell)) for cell in cells}
@@ -129,7 +132,9 @@ class _FileColumn:
         values = self.read.values
         if self.is_listed_as_missing.any():
             values = np.where(self.is_listed_as_missing, np.nan, values)
-        return AskedColumn(self._declared, self.table, self._notation, self.read, values, answers)
+        return AskedColumn(
+            self._declared, self.table, self._notation, self.read, values, answers, persons=self._persons
+        )
 
     def _have_rare_word(self, min_count: int) -> Mask:
         """Among numbers, dates or answers, only the cells of another type are words."""
@@ -139,7 +144,7 @@ class _FileColumn:
             return is_word
         if words is None:
             words = cells_of(self.table, self._column.name).codes.astype(np.int32)
-        return is_word & have_rare_word(words, is_word, min_count)
+        return is_word & have_rare_word(words, is_word, min_count, self._persons)
 
     def listed_words(self) -> Mask:
         """Return for each word that the plan lists whether it is frequent in this file."""
@@ -157,16 +162,21 @@ class _FileColumn:
         return np.array([*categories, *missing], bool)
 
 
-def _parts_of(column: DeclaredColumn, files: Sequence[Contents], setup: SiteSetup) -> list[_FileColumn]:
+def _parts_of(
+    column: DeclaredColumn, files: Sequence[Contents], setup: SiteSetup, persons: Persons
+) -> list[_FileColumn]:
     """Read a column in each file. Raise SiteProblemError if it is unusable."""
     name = column.name
     # An id never leaves. But a plan that lists ids as missing could choose persons.
     if column.type != "id" or column.missing:
         table_fit.check_allowed(files[0], [name], setup)
-    return [
-        _FileColumn(column, table_fit.with_columns(file.table, [name], setup), file.notation, setup.min_count)
-        for file in files
-    ]
+    parts = []
+    start = 0
+    for file in files:
+        table = table_fit.with_columns(file.table, [name], setup)
+        parts.append(_FileColumn(column, table, file.notation, setup.min_count, persons[start : start + len(table)]))
+        start += len(table)
+    return parts
 
 
 def _values_noting_facts(
@@ -184,9 +194,11 @@ def _values_noting_facts(
     rare_words = sum((part.read.texts(np.flatnonzero(part.has_rare_word)) for part in parts), Counter[str]())
     if rare_words and not np.any([part.listed_words() for part in parts], axis=0).all():
         counts = listed(f"{quoted(word)} in {number_of(rows, 'rows')}" for word, rows in rare_words.items())
+        if read.frame.persons.recur:
+            counts += f" (each of fewer than {min_count} persons)"
         read.guessed[name] = ColumnFact("rare_words", name, f"the plan could test for rare words: {counts}")
-    read.facts.extend(_on_invalid_values(column, parts))
-    read.facts.extend(_doubts(column, values, min_count))
+    read.facts.extend(_on_invalid_values(column, parts, read.frame.persons))
+    read.facts.extend(_doubts(column, values, min_count, read.frame.persons))
     return values
 
 
@@ -213,36 +225,25 @@ def _indices_of_ids(tables: Sequence[Table], name: str) -> Floats:
     return np.concatenate(parts)
 
 
-def _on_invalid_values(column: DeclaredColumn, parts: Sequence[_FileColumn]) -> Iterator[ColumnFact]:
+def _on_invalid_values(column: DeclaredColumn, parts: Sequence[_FileColumn], persons: Persons) -> Iterator[ColumnFact]:
     cells = sum((part.read.texts(np.flatnonzero(part.is_invalid)) for part in parts), Counter[str]())
     if not cells:
         return
     first = next(part for part in parts if part.is_invalid.any())
     location = f"{first.table.source}, {first.table.row(int(first.is_invalid.argmax()))}"
     kind: RemarkKind = "missing_misfits" if column.misfits == "missing" else "unfit"
-    yield ColumnFact(kind, column.name, table_fit.invalid_values_in_words(column.name, cells, location), cells.total())
+    sentence = table_fit.invalid_values_in_words(column.name, cells, location)
+    concerned = persons.count(np.concatenate([part.is_invalid for part in parts]))
+    yield ColumnFact(kind, column.name, sentence, cells.total(), persons=concerned)
 
 
-def _doubts(column: DeclaredColumn, values: Floats, min_count: int) -> Iterator[ColumnFact]:
+def _doubts(column: DeclaredColumn, values: Floats, min_count: int, persons: Persons) -> Iterator[ColumnFact]:
     name = column.name
     missing = int(np.count_nonzero(np.isnan(values)))
-    if missing >= min_count and 2 * missing > len(values):
+    if 2 * missing > len(values) and persons.count(np.isnan(values)) >= min_count:
         yield ColumnFact("mostly_gaps", name, f"{quoted(name)} is missing in {missing:,} of {len(values):,} rows")
     if column.type == "number" and (codes := codes_among(values[np.isfinite(values)])):
         cells = " or ".join(f"{code:g}" for code in codes)
         rows = number_of(int(np.count_nonzero(np.isin(values, codes))), "rows")
         advice = "if that means a missing value, ask the coordinator to declare it in the plan"
         yield ColumnFact("codes", name, f"{quoted(name)} is {cells} in {rows}, far from its other values; {advice}")
-
-
-def _persons(source: SiteSource) -> tuple[Floats, str] | None:
-    contents = source.contents
-    if source.whole_table is not None:
-        contents = Contents(source.whole_table, contents.notation)
-    name = repeated_persons_in(contents)
-    if name is None:
-        return None
-    tables = [contents.table]
-    if isinstance(source.held_out, Table):
-        tables.append(source.held_out.naming([name]))
-    return _indices_of_ids(tables, name), name

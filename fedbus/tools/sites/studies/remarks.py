@@ -8,6 +8,7 @@ from itertools import islice
 
 import numpy as np
 
+from fedbus.agents.core.learning.integer_sums import Integers
 from fedbus.agents.core.schemas.fits import (
     BEYOND_APPROVAL,
     MAX_OUTLINES,
@@ -18,6 +19,7 @@ from fedbus.agents.core.schemas.fits import (
     Remark,
 )
 from fedbus.data.checks.repeated_persons import has_many_repeats
+from fedbus.data.person_counts import UNKNOWN
 from fedbus.data.wording import quoted, short
 from fedbus.statistics.fits.description import LONGEST_NAME
 from fedbus.statistics.studies.plan import BaselineEntry, CurvesEntry, FlowEntry
@@ -56,6 +58,7 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
             outlines=outlines,
             has_approved_small_cells=admission.run.has_approved_small_cells,
             asks=True,
+            counts_persons=admission.read.frame.persons.recur,
             labels=fitting_a_join(admission.read.labels),
         )
         if len(remarks) <= MAX_REMARKS and len(answer.model_dump_json().encode()) <= MAX_ANSWER_BYTES:
@@ -86,15 +89,15 @@ def _remarks(admission: StudyAdmission) -> Iterator[tuple[Remark, int]]:
                 yield Remark(kind="repeated"), index
         for fact in concerning:
             if fact.column in judged.columns:
-                rows = fact.rows if fact.rows >= max(1, admission.setup.min_count) else None
+                rows = fact.rows if fact.persons >= max(1, admission.setup.min_count) else None
                 yield Remark(kind=fact.kind, column=fact.column, rows=rows), index
 
 
 def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
     """Yield the analyses that take several rows of a person for independent. A criterion can leave only one."""
-    if admission.read.persons is None:
+    persons = admission.read.frame.persons
+    if persons.indices is None or not _recur(persons.indices):
         return
-    persons, _ = admission.read.persons
     used = {subset.analysis: mask for subset, mask in admission.masks.items() if not subset.phrase}
     for index, entry in enumerate(admission.plan.entries):
         if isinstance(entry, FlowEntry | BaselineEntry):
@@ -105,10 +108,13 @@ def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
         if has_guess and not admission.run.has_approved_small_cells:
             # Its rows depend on the guess, so the whole table decides.
             yield index
-        elif index in used:
-            known = persons[used[index] & ~np.isnan(persons)]
-            if has_many_repeats(len(known), len(np.unique(known))):
-                yield index
+        elif index in used and _recur(persons.indices[used[index]]):
+            yield index
+
+
+def _recur(persons: Integers) -> bool:
+    known = persons[persons != UNKNOWN]
+    return has_many_repeats(len(known), len(np.unique(known)))
 
 
 def own_cells_of(admission: StudyAdmission) -> OwnCells:
@@ -119,12 +125,11 @@ def own_cells_of(admission: StudyAdmission) -> OwnCells:
         others += [(f"refused, because {obstacle.sentence}", index) for obstacle in judged.lasting]
         to_decide = judged.unapproved if admission.is_shared else judged.found
         small += [(obstacle.sentence, index) for obstacle in to_decide if obstacle.kind not in BEYOND_APPROVAL]
-        if admission.is_shared and judged.found and not judged.lasting:
+        if admission.is_judged_in_total(index) and judged.found and not judged.lasting:
             others.append(("small cells or nearly equal sets of rows here go into the masked total", index))
-    if admission.read.persons:
-        _, column = admission.read.persons
-        sentence = f"values of {quoted(column)} recur; if these are persons, the intervals are too narrow"
-        others += [(sentence, index) for index in _with_repeated_persons(admission)]
+    column = quoted(admission.read.frame.persons.column)
+    sentence = f"values of {column} recur; if these are persons, the intervals are too narrow"
+    others += [(sentence, index) for index in _with_repeated_persons(admission)]
     facts = [fact.sentence for fact in admission.read.facts]
     if any(fact.kind == "unfit" for fact in admission.read.facts):
         facts.append(_MAP_FIRST)

@@ -104,7 +104,7 @@ def sent_lines(plan: StudyPlan, setup: SiteSetup) -> Iterator[str]:
     yield readers
     yield (
         f"stored: the coordinator keeps this site's {'masked ' if plan.is_masked else ''}sums until the run is "
-        "deleted. Anyone with access to its server or backups, or with an 'admin' or 'train' token, can read them"
+        "deleted. Anyone with access to its server or backups, or with an 'admin' token, can read them"
     )
 
 
