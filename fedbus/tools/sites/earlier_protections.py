@@ -25,7 +25,7 @@ from fedbus.tools.sites.study_book import STUDIES, SUMMARY, Request, StudyBook
 Record = dict[str, Any]
 _DEMANDS = ("requires_protection", "min_noise", "min_users", "max_epsilon")
 """The options in a study that come from the environment. Its helpers may be outdated, because ``limits`` is newer."""
-_MIN_COUNT_LINE = re.compile(r"the values that at least (\d+) rows share")
+_MIN_COUNT_LINE = re.compile(r"the values that at least (\d+) \w+ share")
 """Finds ``--min-count`` in the request for the summary, whose lines each start has rewritten."""
 
 

@@ -185,7 +185,7 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
     if setup.budget is None:
         yield (
             "sends once: for each column its name, type, counts, sum and sum of squares, and the values that at least "
-            f"{setup.min_count} rows share; without secure aggregation"
+            f"{setup.min_count} persons share; without secure aggregation"
         )
         yield "differential privacy: none"
         return
@@ -249,7 +249,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
 def _minimum_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:
     if setup.shares_min_count_in(config):
         yield (
-            f"minimum: {config.share_min_count} rows in the total of all {config.users} sites, instead of your own "
+            f"minimum: {config.share_min_count} persons in the total of all {config.users} sites, instead of your own "
             "(--share-min-count). The coordinator first gets that total's counts, also those below the minimum"
         )
 

@@ -52,7 +52,9 @@ def join(
     ] = None,
     allow: Annotated[
         list[str] | None,
-        typer.Option("--allow", metavar="COLUMN", help="Use this column although it looks like ids or free text."),
+        typer.Option(
+            "--allow", metavar="COLUMN", help="Use this column although it looks like ids, personal data or free text."
+        ),
     ] = None,
     mapping: Annotated[
         list[str] | None,
@@ -74,7 +76,7 @@ def join(
         typer.Option(
             "--min-count",
             min=1,
-            help="Fewest examples behind a sum, or a value or class in training. Scores need twice as many. "
+            help="Fewest persons behind a sum, or a value or class in training. Scores need twice as many. "
             f"Default: {MIN_COUNT}.",
         ),
     ] = None,

@@ -57,7 +57,7 @@ def approve(
         bool,
         typer.Option(
             "--small-cells",
-            help="Also send sums of a plan or fit, and tables of scores, that describe fewer rows than --min-count.",
+            help="Also send sums of a plan or fit, and tables of scores, that describe fewer persons than --min-count.",
         ),
     ] = False,
     out: Folder = Path(),
