@@ -19,6 +19,7 @@ from typing import Any
 from numpy.typing import NDArray
 
 from fedbus.bus.process.systems import shell_line
+from fedbus.data.checks.persons import has_person_number_name
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
@@ -220,7 +221,10 @@ def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str], *,
         new = changes.names.get(old, old)
         # `TEXT_COLUMN` is the name that marks free text, so a rule may neither give it nor take it away.
         renames_text = old != new and TEXT_COLUMN in (old.casefold(), new.casefold())
-        if by_names:
+        if old != new and has_person_number_name(new):
+            # Under a name such as `patient_id`, the column stays withheld.
+            kind = ""
+        elif by_names:
             kind = ID if is_named_id(source.contents.table, old) else ""
         elif old == new:
             # A rule may replace a person's name with a harmless word. The site judges the cells again afterwards.
