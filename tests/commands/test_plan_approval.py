@@ -50,7 +50,8 @@ async def test_one_approval_at_each_site_decides_on_a_plan(shell: Shell) -> None
     assert "- analysis 2: exposed: " in screen
     assert "and answer the others: fedbus site approve paper" in screen
     screen = await shell.run("site", "studies", "paper", "-o", "lyon", COLUMNS="200")
-    assert "analysis 3: only 1 row apart: the rows here, and rows that went into the study odds" in screen
+    assert "analysis 3: (age is below 95) fails for only 1 row; only 1 row apart: the rows here, and rows" in screen
+    assert "rows that went into the study odds" in screen
 
     assert "this refuses analysis 3 for all sites" in await shell.run("site", "approve", "paper", "-o", "lyon")
     await federation.until("paper", UpdateSubmitted, user="lyon")
