@@ -105,7 +105,7 @@ class Persons:
         return np.where(is_unknown, further, self.indices)
 
     def spread_over(self, rows: int) -> Persons:
-        """Return as many persons for so many new rows, of which nobody knows whose each one is."""
+        """Return persons for so many rows without an id, whose count is at most the present one."""
         if self.indices is None:
             return self
         most_rows = math.ceil(max(1, rows) / max(1, self._count_of(self.indices)))
@@ -123,7 +123,7 @@ class Persons:
 
 
 EACH_ROW = Persons()
-"""The persons of data in which nobody is known to have several rows."""
+"""The persons of data with one row for each, or without a column of persons."""
 
 
 def joined_persons(parts: Sequence[Persons]) -> Persons:

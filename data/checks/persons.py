@@ -57,7 +57,7 @@ _PERSON_NUMBER = re.compile(rf"(\w+ )*{_PERSON} ?{_NUMBER}|(id|numero) (d[eu] )?
 """Names such as `patient_num`, `USUBJID` and `id_paciente`, but not `num_patient`, which may be a count."""
 _PATIENT = (
     r"(patient(en|in)?|pat|pt|paciente|paziente|u?subj(ect)?|participant|person|proband|individual|indiv|volunteer|"
-    r"respondent|student|pupil|resident|beneficiary)"
+    r"respondent|student|pupil|beneficiary)"
 )
 """Those whom a table is about. A user, a donor or a case may be somebody or something else."""
 _PATIENT_NUMBER = re.compile(
@@ -68,7 +68,7 @@ _PATIENT_NAME = re.compile(rf"{_PATIENT}[sn]? ?(full ?)?name|(name( of)?|nom( du
 _KEY = re.compile(r"id|record id")
 """Names of a table's own key. Other ids, such as `ward_id`, recur although the persons do not."""
 _POSSIBLE_PERSON = re.compile(
-    rf"(study|member|employee|mother|woman|infant|baby|rat|dog) ?{_NUMBER}|id ?(no|nr|num|number|code)"
+    rf"(study|resident|member|employee|mother|woman|infant|baby|rat|dog) ?{_NUMBER}|id ?(no|nr|num|number|code)"
 )
 
 
@@ -87,7 +87,8 @@ def naming_of(name: str) -> Naming:
     """Return how surely a header names the persons whom a table is about."""
     words = words_of(name)
     if _PATIENT_NUMBER.fullmatch(words):
-        return Naming.NUMBER
+        # A `patient_code` can also be the code of a kind of patient.
+        return Naming.PERSON if words.endswith("code") else Naming.NUMBER
     if re.fullmatch(_PATIENT, words):
         return Naming.PERSON
     if _PATIENT_NAME.fullmatch(words):

@@ -44,6 +44,8 @@ _OF_OTHERS = re.compile(
 """Headers of the names and numbers of those who treat or serve the persons."""
 _HOUSEHOLD = re.compile(r"(household|hh|family|fam|litter)( ?(id|no|nr|num|number))?")
 _CENTRE = re.compile(r"(cent(re|er)|site|hospital|clinic|study|trial|cohort|school)( ?(id|no|nr|num|number|code))?")
+_WITH_OTHER_MEANINGS = ("subject", "person")
+"""Headers that can also have a few school subjects, or the number of a person within a household."""
 _PERSON_WITH_NUMBER = re.compile(r"(pat(ient)?|pt|p|sub(j|ject)?|s|participant|person|user|speaker|writer) ?\d.*")
 _ID_PARTS = re.compile(r"\d+|[^\W\d_]+")
 _PLAIN_NUMBER = re.compile(r"-?\d+([.,]\d+)?")
@@ -61,13 +63,13 @@ _FEWEST_SURE = {
 }
 """From so many ids, a column names persons whatever the other columns say."""
 _MIXED_SHARE = 0.25
-"""Share of the groups with both sexes from which they are no persons. A few are mistakes."""
+"""Share of the groups with both sexes that rules a column out. A few are mistakes."""
 _LONGEST_STUDY = 20
 """Years by which the ages in most persons' rows differ at most."""
 _ADULT_AGES = (15, 120)
 """The ages of adults in years. Those of children and animals can be in days or months."""
 _MANY = 20
-"""Fewest agreeing rows, or groups of them, that are no chance."""
+"""Fewer rows, or groups of them, can agree by chance."""
 _LEAST_FILLED = 0.25
 """A column that is filled in fewer rows names only some of the persons, such as donors."""
 _LONG_NUMBER = 7
@@ -99,7 +101,8 @@ def find_persons(tables: Sequence[Table]) -> Persons:
         partial(rows.best_of, Naming.NONE),
     )
     for search in searches:
-        if (column := search()) and (persons := _persons_of(column)).recur:
+        column = search()
+        if column and (persons := _persons_of(column)).recur:
             return persons
     return EACH_ROW
 
@@ -127,7 +130,7 @@ def _persons_of(column: _Column) -> Persons:
     if filled < _LEAST_FILLED:
         own_indices = len(rows_of_each) + np.arange(len(is_known))
         return Persons(np.where(is_known, column.codes, own_indices), column.name, int(rows_of_each.max()))
-    # A person's rows without an id are about as frequent as everybody's.
+    # Each person lacks the id in about the same share of rows.
     return Persons(column.codes, column.name, math.ceil(rows_of_each.max() / filled))
 
 
@@ -145,7 +148,8 @@ class _Rows:
         """Return the column of persons among those with such headers, with the index of each row's person."""
         found = [column for naming in namings for column in self._of_persons(naming)]
         if len(found) > 1:
-            found = [column for column in found if not self._are_mixed(column.codes)] or found
+            consistent = [column for column in found if not self._are_mixed(column.codes)]
+            found = consistent or found
         # A column of visits has more values than that of their patients.
         return min(found, key=_distinct, default=None)
 
@@ -176,7 +180,7 @@ class _Rows:
     def may_share_age(self, name: str) -> bool:
         """Return whether the values of a column recur, and their rows agree in age."""
         column = self._column(name)
-        recur = _distinct(column) < np.count_nonzero(column.codes != UNKNOWN)
+        recur = _distinct(column) < int(np.count_nonzero(column.codes != UNKNOWN))
         return recur and not _has_fractions(column) and _agree_in(column.codes, self._called(_BIRTH))
 
     def _of_persons(self, naming: Naming) -> Iterator[_Column]:
@@ -232,8 +236,10 @@ class _Rows:
         is_announced = naming in (Naming.NUMBER, Naming.NAME)
         if naming is Naming.NONE or not _look_like_ids(column, is_announced=is_announced):
             return self._share_sex_and_age(column)
-        is_sure = len(column.values) >= _FEWEST_SURE.get(naming, math.inf)
-        return is_sure or not self._are_mixed(column.codes)
+        fewest_sure = _FEWEST_SURE.get(naming, math.inf)
+        if words_of(column.name) in _WITH_OTHER_MEANINGS:
+            fewest_sure = MIN_GROUPS
+        return len(column.values) >= fewest_sure or not self._are_mixed(column.codes)
 
     def _share_sex_and_age(self, column: _Column) -> bool:
         """Return whether the rows of each value agree in age and sex, and too many do for that to be chance."""
@@ -349,7 +355,8 @@ def _id_key(cell: str) -> str:
     parts = _ID_PARTS.findall(plain_label(cell).casefold())
     if sum(map(str.isdigit, cell)) >= _LONG_NUMBER:
         parts = _ID_PARTS.findall("".join(parts))
-    return " ".join(part.lstrip("0") or "0" for part in parts) or cell
+    without_zeros = [part.lstrip("0") or "0" for part in parts]
+    return " ".join(without_zeros) or cell
 
 
 def _paired(codes: Codes, others: Codes) -> Codes:
