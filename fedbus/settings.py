@@ -107,7 +107,7 @@ class RunSettings(TypedDict, total=False):
     """What the run solves from sums: linear, additive or an analysis plan. Otherwise it averages trained weights."""
     row_epsilon: float | None
     """Differential privacy for a linear or additive model: sites spend this ε of their budget for each row. Default:
-    all that is left, if a site has a budget."""
+    none; required if a site has a budget."""
     share_noise: int | None
     """With secure aggregation, up to so many sites add its noise together. Default: as many as all sites with a budget
     have agreed to."""

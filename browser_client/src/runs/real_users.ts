@@ -8,6 +8,7 @@ import {
   type FitAnswer,
   LEFT_OUT,
   OBSTACLES,
+  PERSON_OBSTACLES,
   QUESTIONS,
   PROBLEMS,
   type UserEvaluated,
@@ -21,6 +22,7 @@ import type { RealUser } from './site_joins';
 const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
 const leftOutTexts = new Map<string, string>(Object.entries(LEFT_OUT));
 const obstacleTexts = new Map<string, string>(Object.entries({ ...OBSTACLES, ...QUESTIONS }));
+const personTexts = new Map<string, string>([...obstacleTexts, ...Object.entries(PERSON_OBSTACLES)]);
 
 type JoinDetails = Pick<UserJoined, 'column' | 'fit'>;
 
@@ -41,9 +43,10 @@ export function leftOutOf(evaluation: UserEvaluated | undefined): string {
 }
 
 /** Return why a site sends no sums for a linear fit. */
-function obstaclesOf({ min_count, remarks }: FitAnswer): string[] {
+function obstaclesOf({ min_count, remarks, counts_persons }: FitAnswer): string[] {
+  const texts = counts_persons ? personTexts : obstacleTexts;
   return remarks.flatMap(({ kind, column, question }) => {
-    const text = obstacleTexts.get(question ?? kind)?.replace('{minimum}', String(min_count));
+    const text = texts.get(question ?? kind)?.replace('{minimum}', String(min_count));
     // A function as the replacement keeps a `$` in the name as it is.
     return text === undefined ? [] : [text.replace('{column}', () => `“${column}”`)];
   });

@@ -69,7 +69,7 @@ export function paperOf(playback: Playback, result: FitResult, only: string | un
 function siteAfter(round: number, { user, joined, evaluations }: RealUser, result: FitResult): PaperSite {
   const evaluation = evaluations.get(round);
   // A site with too few rows, or too few with the outcome (cases), sends no sums, and so stays out of the fit.
-  const abstains = joined?.doubts.some((doubt) => doubt === 'few_rows' || doubt === 'few_cases');
+  const abstains = joined?.doubts.some((doubt) => ['few_rows', 'few_cases', 'few_persons'].includes(doubt));
   const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation), leftOutOf(evaluation)];
   const mergesValues = warningsOf(result).some((warning) => warning.startsWith(ON_RULES));
   return { name: user, evaluation, remark: remarks.filter(Boolean).join('; '), mergesValues };

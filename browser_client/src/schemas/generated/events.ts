@@ -69,6 +69,7 @@ export const PROBLEMS = {
   negative_time: 'it has a negative time',
   few_rows: 'it has too few usable rows for so many coefficients',
   few_cases: 'it has fewer events, or rows of a class, than its --min-count',
+  few_persons: 'its examples are those of too few persons for its --min-count',
   many_steps: 'it has answered as many steps as its rules allow',
   refused_step: 'its rules have refused a step that would rest on too few of its rows',
   needs_noise: 'it has a privacy budget, and the run is not one that its noise can protect',
@@ -98,6 +99,18 @@ export const OBSTACLES = {
   missing_column: 'the column {column} is missing or withheld',
   unfit: '{column} has values that are undefined, or invalid under the analysis plan',
   kept_scores: '--keep-scores rules out validations',
+};
+/** Their words for a site that counts persons. */
+export const PERSON_OBSTACLES = {
+  rare_values: '{column} has a value that fewer than {minimum} persons have in the complete rows',
+  rare_class: '{column} has a class that fewer than {minimum} persons have in the complete rows',
+  few_events: '{column} has events of fewer than {minimum} persons in the complete rows',
+  few_rows: 'the complete rows have too few persons for a minimum of {minimum}, or for so many coefficients',
+  outliers: '{column} has numbers of fewer than {minimum} persons that are far beyond all others',
+  small_cells: '{column} has a group of fewer than {minimum} persons',
+  rare_words: '{column} has a word that fewer than {minimum} persons have',
+  close_subsets: 'a set of rows differs by fewer than {minimum} persons from one of {column}',
+  earlier_subsets: 'a set of rows may differ by fewer than {minimum} persons from one of an earlier study',
 };
 /** Why cells allow two readings. */
 export const QUESTIONS = {
@@ -137,6 +150,7 @@ export const DOUBTS = {
   other_finding: 'the check of its data has found a reason to doubt its scores, which its own log shows',
   few_rows: 'it has too few usable rows for so many coefficients, so the fit leaves it out',
   few_cases: 'it has fewer events, or rows of a class, than its --min-count, so the fit leaves it out',
+  few_persons: 'its examples are those of too few persons for its --min-count, so the model learns nothing from it',
 };
 /** The `rounds` of a run that goes on until it is cancelled. */
 export const NO_LAST_ROUND = 1_000_000;
@@ -589,6 +603,7 @@ export const FitAnswer = record({
   has_approved_small_cells: withDefault(flag, false),
   outlines: withDefault(list(ColumnOutline), []),
   guards_label: withDefault(flag, false),
+  counts_persons: withDefault(flag, false),
 });
 export type FitAnswer = Checked<typeof FitAnswer>;
 
@@ -601,7 +616,7 @@ export const UserJoined = record({
   problem: optional(text()),
   column: withDefault(text(), ''),
   doubts: withDefault(list(literal('changed_data', 'no_full_class', 'persons', 'copies', 'time', 'leak',
-    'other_finding', 'few_rows', 'few_cases')), []),
+    'other_finding', 'few_rows', 'few_cases', 'few_persons')), []),
   fit: optional(FitAnswer),
 });
 export type UserJoined = Checked<typeof UserJoined>;
