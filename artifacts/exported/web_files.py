@@ -9,7 +9,7 @@ from typing import Any
 
 from fedbus.artifacts.class_settings import class_settings
 from fedbus.artifacts.exported.image_processor import plain_settings, processor_settings
-from fedbus.artifacts.exported.pretrained import CONFIG, PROCESSOR, WEIGHTS, write_json
+from fedbus.artifacts.exported.pretrained import CONFIG, PROCESSOR, write_json
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import ModelInput, input_of
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec
@@ -49,7 +49,7 @@ def _weight_type(*, eight_bits: bool) -> str:
 def write_web_settings(folder: Path, manifest: ArtifactManifest, *, eight_bits: bool) -> list[Path]:
     """Write or extend the configuration and the settings for the inputs, after all other files. Return the paths."""
     spec = manifest.model
-    if (folder / WEIGHTS).exists() and (folder / CONFIG).exists():
+    if (folder / CONFIG).exists():
         config = json.loads((folder / CONFIG).read_bytes())
     else:
         # transformers.js uses the type only to name the graph's inputs, so it need not be the true architecture.

@@ -5,6 +5,7 @@ The type of its manifest decides which formats are possible.
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,6 +18,7 @@ from fedbus.artifacts.exported.model_info import MODEL_INFO, describe_info, mode
 from fedbus.artifacts.exported.pretrained import (
     ADAPTER_WEIGHTS,
     CARD,
+    CONFIG,
     WEIGHTS,
     find_config,
     is_own,
@@ -76,6 +78,10 @@ def replacing_export(out: Path, sha256: str) -> Iterator[Path]:
     is_same_model = card.is_file() and sha256.encode() in card.read_bytes()
     outdated = [] if is_same_model else exported_files(out)
     with MODELS.staging(out, outdated=outdated) as staged:
+        if is_same_model and out / CONFIG in exported_files(out):
+            # The formats share this file, so a further one extends it.
+            MODELS.check(out / CONFIG)
+            shutil.copyfile(out / CONFIG, staged / CONFIG)
         yield staged
         if (staged / WEB_FOLDER).exists():
             # The new configuration names only the new graph for transformers.js.
