@@ -38,6 +38,7 @@ from fedbus.tools.views.run import RunView
 from tests.conftest import wait_for
 from tests.support.collector import collecting, tree
 from tests.support.exporting import foreign
+from tests.support.folders import files_in
 
 ACCURACIES = [0.6785, 0.7255, 0.742]
 """Accuracies of the recorded run's base model and of its two rounds."""
@@ -172,7 +173,7 @@ async def export_twice(bus: Bus, events: list[Payload], target: str, folder: Pat
 
 async def test_csv_has_a_file_for_each_table(bus: Bus, events: list[Payload], unique_run: str, tmp_path: Path) -> None:
     view = await export_twice(bus, events, "csv", tmp_path)
-    files = {path.name: path.read_text() for path in (tmp_path / unique_run).iterdir()}
+    files = {path.name: path.read_text() for path in files_in(tmp_path / unique_run)}
     assert files == {f"{name}.csv": as_csv(table_of(view, name)) for name in ("rounds", "users", "clients", "classes")}
     assert files["rounds.csv"].splitlines()[1].startswith("0,0.6785,")
 

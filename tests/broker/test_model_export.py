@@ -28,6 +28,7 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.run_models import ModelUnknownError, listed
 from fedbus.tools.run_control.run_setup import start_run
 from tests.support.builders import config
+from tests.support.folders import names_in
 from tests.support.small_data import sources
 
 
@@ -212,7 +213,7 @@ async def test_the_command_reports_a_format_that_is_not_possible(
         CliRunner().invoke, app, ["model", "export", unique_run, "-o", str(tmp_path / "partial")]
     )
     assert "not exported as safetensors: LoRA cannot be merged into a layer" in partial.output
-    assert {path.name for path in (tmp_path / "partial").iterdir()} == {
+    assert set(names_in(tmp_path / "partial")) == {
         "inference.onnx",
         "parameters.f32",
         "model_info.json",

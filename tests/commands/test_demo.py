@@ -6,6 +6,7 @@ import pytest
 
 from tests.commands.conftest import Shell
 from tests.support import faulty_strategy
+from tests.support.folders import names_in
 
 
 @pytest.mark.large
@@ -18,5 +19,5 @@ async def test_a_demo_that_made_no_model_says_so_and_leaves_none(shell: Shell) -
     )
     assert "no round produced a model, so inference.onnx was not written" in said
     assert "better:" not in said
-    left = {path.name for path in (shell.folder / "out").iterdir()}
+    left = set(names_in(shell.folder / "out"))
     assert left == {"logs", "recording.jsonl.gz", "report.html", "report.json"}

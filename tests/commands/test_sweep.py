@@ -60,7 +60,7 @@ async def test_a_sweep_with_a_failed_run_exits_with_1_and_names_it(shell: Shell)
 async def test_a_sweep_does_not_begin_if_its_tables_would_replace_another_file(shell: Shell):
     (shell.folder / "paper.toml").write_text(small())
     (shell.folder / "results.csv").write_text("mine\n")
-    assert "results.csv exists, and fedbus did not write it" in " ".join(
+    assert "results.csv exists, and fedbus has no record of writing it" in " ".join(
         (await shell.run("sweep", "paper.toml", "-o", ".", code=1)).split()
     )
     assert not (shell.folder / "runs").exists()

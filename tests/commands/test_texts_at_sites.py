@@ -20,6 +20,7 @@ from fedbus.agents.runtime.connection import read_connection
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.outputs import RECEIPT
 from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
@@ -75,6 +76,7 @@ def test_a_cached_model_with_the_head_of_an_earlier_version_is_built_again(encod
     manifest = json.loads(file.read_text())
     del manifest["base"][FROM_NAMES_KEY]
     file.write_text(json.dumps(manifest))
+    file.with_name(RECEIPT).unlink()
     build_pretrained(str(encoder), CLASSES, takes_texts=True)
     assert FROM_NAMES_KEY in file.read_text()
 

@@ -18,6 +18,7 @@ from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.values import Ref, RefWithin
 from tests.broker.bus.conftest import failed
 from tests.support.builders import ref_of, submitted
+from tests.support.folders import names_in
 
 JSON = "application/json"
 
@@ -88,7 +89,7 @@ async def test_a_recording_contains_events_and_objects(bus: Bus, unique_run: str
     for stored in recording.events:
         found = await bus.find(stored.event.subject or "")
         assert found == stored
-    assert [path.name for path in tmp_path.iterdir()] == [name]
+    assert names_in(tmp_path) == [name]
 
 
 async def test_a_replay_recording_leaves_out_images_and_artifact_files(

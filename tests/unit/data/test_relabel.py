@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset, write_labels
+from tests.support.folders import names_in
 
 
 def test_examples_without_a_new_label_lose_theirs_or_are_removed(tmp_path: Path) -> None:
@@ -19,4 +20,4 @@ def test_examples_without_a_new_label_lose_theirs_or_are_removed(tmp_path: Path)
     found = load_dataset(tmp_path)
     assert found.labels.tolist() == [1, 1]
     assert found.examples.tolist() == values[[1, 3]].tolist()
-    assert len(list(tmp_path.iterdir())) == 2
+    assert len(names_in(tmp_path)) == 2

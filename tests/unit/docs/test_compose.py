@@ -19,6 +19,7 @@ from fedbus.bus.broker.server import STOP_S, find_nats_server
 from fedbus.bus.schemas.payload import EDGE
 from fedbus.tools.system import AGENTS, processes
 from fedbus.tools.system.own_server import CONFIG, write_logins
+from tests.support.folders import names_in
 
 ROOT = Path(__file__).parents[3]
 COMPOSE: dict[str, Any] = yaml.safe_load((ROOT / "compose.yaml").read_text())
@@ -155,7 +156,7 @@ def test_compose_reads_the_logins_that_nats_config_writes(tmp_path: Path) -> Non
     read = [Path(file if isinstance(file, str) else file[0]["path"]).name for file in files]
     read += [Path(entry["source"]).name for entry in SERVICES["nats"]["volumes"] if LOGINS in str(entry)]
     # Edge sites run on other machines.
-    assert set(read) == {file.name for file in tmp_path.iterdir()} - {f"{EDGE}.env", "reader.env"}
+    assert set(read) == set(names_in(tmp_path)) - {f"{EDGE}.env", "reader.env"}
 
 
 def test_nats_server_accepts_the_config_with_the_logins(tmp_path: Path) -> None:

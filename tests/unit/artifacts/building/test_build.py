@@ -23,6 +23,7 @@ from fedbus.artifacts.sources.image_classifier import ImageModel
 from fedbus.artifacts.train_mode import parse_mode
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
+from tests.support.folders import names_in
 from tests.unit.artifacts.conftest import SHARED_OPTIONS, Built, tiny_model
 
 Build = Callable[..., Built]
@@ -144,7 +145,7 @@ def test_another_build_into_the_same_folder_replaces_the_first(
     manifest = load_manifest(tmp_path)
     assert (manifest.mode, manifest.prefix) == ("full", None)
     assert not [path for path in tmp_path.iterdir() if "fix" in path.name]
-    assert not list(tmp_path.glob(".*"))
+    assert not [name for name in names_in(tmp_path) if name.startswith(".")]
     assert (tmp_path / "base").is_dir()
 
 
@@ -171,7 +172,7 @@ def test_a_failed_build_leaves_the_old_artifacts_in_place(
     with pytest.raises(SelfCheckError, match="differ from torch"):
         build_artifacts(base, BuildOptions("full", engines=(ORT_TRAINING,)), tmp_path, command="test")
     assert load_manifest(tmp_path).mode == "head"
-    assert not list(tmp_path.glob(".*"))
+    assert not [name for name in names_in(tmp_path) if name.startswith(".")]
 
 
 def test_the_self_check_detects_swapped_parameters_of_equal_shape(tiny_base: ImageModel, build: Build) -> None:

@@ -17,6 +17,7 @@ from fedbus.data.images.decoding import read_image
 from fedbus.data.images.image_sources import ImageSource, labelled_as
 from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.class_folders import folder_sources
+from tests.support.folders import content_of, names_in
 from tests.unit.data.pictures import picture, save
 
 TARGET = Target(ImageFormat(size=8, channels=3), Resizing())
@@ -47,7 +48,7 @@ def test_images_in_class_folders_become_a_labelled_dataset(tmp_path: Path) -> No
     assert dataset.classes == ("cat", "dog")
     for index, entry in enumerate(dataset.manifest.entries):
         assert np.array_equal(dataset.images[index], read_image(folder / entry.source, TARGET.image, Resizing()))
-    assert {path.name for path in out.iterdir()} == {"manifest.json", "images-00000.safetensors"}
+    assert set(names_in(out)) == {"manifest.json", "images-00000.safetensors"}
 
 
 def test_images_directly_in_the_folder_have_no_label(tmp_path: Path) -> None:
@@ -175,9 +176,9 @@ def test_the_dataset_is_prepared_again_if_images_were_removed_or_renamed(
 def test_a_second_preparation_of_the_same_images_changes_nothing(tmp_path: Path) -> None:
     folder, out = fill(tmp_path / "in"), tmp_path / "out"
     run(folder, out)
-    before = {path.name: path.read_bytes() for path in out.iterdir()}
+    before = content_of(out)
     run(folder, out)
-    assert {path.name: path.read_bytes() for path in out.iterdir()} == before
+    assert content_of(out) == before
 
 
 def test_a_dataset_of_another_source_is_not_replaced_by_one_in_another_format_or_with_other_classes(
@@ -211,13 +212,13 @@ def test_the_same_images_are_prepared_again_for_another_model(tmp_path: Path, mo
         Target(ImageFormat(size=9, channels=1), Resizing(3, shortest_edge=12), ("dog", "eel", "cat")),
     ):
         # An interruption leaves the earlier dataset as it was, and the next call continues.
-        before = {path.name: path.read_bytes() for path in out.iterdir()}
+        before = content_of(out)
         monkeypatch.setattr(prepare_module, "FLUSH_BYTES", 2 * other.image.bytes)
         manifest = load_dataset(out).manifest
         if (manifest.image, manifest.resizing) != (other.image, other.resizing):
             with pytest.raises(KeyboardInterrupt):
                 prepare(labelled_as(folder_sources(folder), ("cat", "dog"))[0], out, other, progress=interrupted)
-            assert before.items() <= {path.name: path.read_bytes() for path in out.iterdir()}.items()
+            assert before.items() <= content_of(out).items()
         run(folder, out, other)
         run(folder, tmp_path / "new", other)
         made, new = load_dataset(out), load_dataset(tmp_path / "new")

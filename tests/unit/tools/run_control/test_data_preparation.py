@@ -17,6 +17,7 @@ from fedbus.data.preparing.options import Preparation
 from fedbus.tools.run_control import data_preparation
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.run_control.prepared_data import PreparedData
+from tests.support.folders import names_in
 from tests.unit.data.pictures import picture, save
 
 ROWS = "".join(f"{at * 1.5},{('cook', 'nurse')[at % 2]},2024-05-{at:02},{'ab'[at % 2]}\n" for at in range(1, 25))
@@ -133,7 +134,7 @@ def test_the_schema_of_a_table_is_removed_with_its_dataset(tmp_path: Path) -> No
     assert json.loads((out / "schema.json").read_text())["columns"][0]["name"] == "size"
     (tmp_path / "text.txt").write_text("To be or not to be. " * 20)
     prepare(tmp_path / "text.txt", out)
-    assert {path.name for path in out.iterdir()} == {"manifest.json", "tokens-00000.safetensors"}
+    assert set(names_in(out)) == {"manifest.json", "tokens-00000.safetensors"}
     (out / "schema.json").write_text("mine")
     with pytest.raises(OutputTakenError, match=r"schema\.json"):
         prepare(FIRST, out)
