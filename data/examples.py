@@ -46,7 +46,7 @@ class Examples:
         table: schema of the table that the vectors were made from.
         vocabulary: number of different token ids in texts to classify. 0 for windows of text and everything else.
         origin: the rows that the examples were made from, if the source is a table.
-        persons: whose each example is. Only a site sets this.
+        persons: the person of each example. Only a site sets this.
     """
 
     values: NDArray[Any]

@@ -81,7 +81,7 @@ def pack_from_wheel(release: Release, python: Path, unpacked: Path) -> None:
     shutil.unpack_archive(release.wheel, unpacked, "zip")
     run(release.folder, python, "-c", PACK_SITE_WHEEL, PYTHONPATH=str(unpacked))
     run(release.folder, python, "-m", "fedbus", "client-package", PYTHONPATH=str(unpacked))
-    # The command's receipt is no part of a release.
+    # The command's receipt does not belong to a release.
     (release.folder / ".fedbus-outputs").unlink()
 
 

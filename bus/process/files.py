@@ -33,14 +33,21 @@ def replacing(path: Path, *, durable: bool = True, mode: int = 0o666) -> Iterato
     """
     temporary = temporary_beside(path)
     try:
-        with open(create_file(temporary, mode), "wb") as stream:
+        with new_file(temporary, durable=durable, mode=mode) as stream:
             yield stream
-            if durable:
-                stream.flush()
-                os.fsync(stream.fileno())
         when_free(lambda: os.replace(temporary, path))
     finally:
         temporary.unlink(missing_ok=True)
+
+
+@contextlib.contextmanager
+def new_file(path: Path, *, durable: bool, mode: int) -> Iterator[IO[bytes]]:
+    """Create a file that does not exist yet. ``replacing`` describes the arguments."""
+    with open(create_file(path, mode), "wb") as stream:
+        yield stream
+        if durable:
+            stream.flush()
+            os.fsync(stream.fileno())
 
 
 def temporary_beside(path: Path) -> Path:

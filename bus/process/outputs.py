@@ -20,8 +20,8 @@ from typing import IO, NamedTuple
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.digests import cached_sha256_of, sha256_of
-from fedbus.bus.process.files import temporary_beside
-from fedbus.bus.process.systems import create_file, locked_file, when_free
+from fedbus.bus.process.files import new_file, temporary_beside
+from fedbus.bus.process.systems import locked_file, when_free
 
 RECEIPT = ".fedbus-outputs"
 _LINE = re.compile(rb"^([0-9a-f]{64})\t([^\t\n]+)\t([^\n]+)$", re.MULTILINE)
@@ -75,15 +75,15 @@ class Output:
 
     def check(self, *paths: Path) -> None:
         """Raise OutputTakenError unless all these files may be replaced. Call it before long work."""
-        problems = {path: problem for path in paths if (problem := self._problem(path))}
-        if not problems:
+        taken = [*filter(self._problem, dict.fromkeys(paths))]
+        if not taken:
             return
-        first, *others = problems
+        first, *others = taken
         if not others:
-            raise OutputTakenError(problems[first])
+            raise OutputTakenError(self._problem(first))
         named = ", ".join(map(str, others[:_NAMED_FILES]))
         raise OutputTakenError(
-            f"{problems[first]}; further files in the way: {named}",
+            f"{self._problem(first)}; further files in the way: {named}",
             hint="move them away or delete them, or write to another place",
         )
 
@@ -126,11 +126,8 @@ class Output:
         path.parent.mkdir(parents=True, exist_ok=True)
         temporary = temporary_beside(path)
         try:
-            with open(create_file(temporary, mode), "wb") as stream:
+            with new_file(temporary, durable=durable, mode=mode) as stream:
                 yield stream
-                if durable:
-                    stream.flush()
-                    os.fsync(stream.fileno())
             self._move_in({path: temporary}, force=force)
         finally:
             temporary.unlink(missing_ok=True)

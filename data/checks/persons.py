@@ -59,7 +59,7 @@ _PATIENT = (
     r"(patient(en|in)?|pat|pt|paciente|paziente|u?subj(ect)?|participant|person|proband|individual|indiv|volunteer|"
     r"respondent|student|pupil|beneficiary)"
 )
-"""Those whom a table is about. A user, a donor or a case may be somebody or something else."""
+"""Words for the persons whom a table describes. User, donor and case are too ambiguous."""
 _PATIENT_NUMBER = re.compile(
     rf"(\w+ )*{_PATIENT} ?({_NUMBER}|identifier|uu?id|guid|ref|hash|pseudonym)"
     rf"|(id|numero) ?(d[eu] )?{_PATIENT}|(medical record|nhs|chi|social security) {_NUMBER}|mrn|ssn|pseudonym"

@@ -55,7 +55,7 @@ class LevelMerge(NamedTuple):
 class MergingAdditiveFit(AdditiveFit):
     """An additive fit that merges values with fewer than ``minimum`` persons across all sites.
 
-    Only ``persons`` tells them from rows. Numbers and missing values then need the rows of so many usual persons.
+    The sums count rows. So a number or a missing value needs as many rows as ``minimum`` persons have on average.
     """
 
     def __init__(self, minimum: int, persons: CountedPersons | None = None) -> None:

@@ -211,6 +211,6 @@ def _choices(node: Call, operands: list[Floats], values: Floats, place: Place) -
             wins = place.reached & place.changes(of_others)
             loses = place.reached & place.changes(operand)
             yield Side(node, f"takes its argument {index + 1} for", wins, wins)
-            # Of two arguments, the second has the same two sides as the first.
+            # With two arguments, the second has the same two sides as the first.
             if index == 0 or len(operands) > 2:
                 yield Branches(place.reached, wins, wins | loses)

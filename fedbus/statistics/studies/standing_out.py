@@ -1,6 +1,6 @@
 """Count the persons in whom a number departs from a constant, or from another number.
 
-A count of 0 means nobody. Without any such pattern, the count is that of all persons. So the counts of sites add up.
+If the numbers have no usual value, all persons count. So the counts of several sites can be added up.
 """
 
 from __future__ import annotations

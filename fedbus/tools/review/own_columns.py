@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple, get_args
 
 from fedbus.data.csv_text import csv_cell
-from fedbus.tools.review.csv_file import COLUMNS, PERSON, ROW_ID, Sheet, has_only_usual_columns, read_sheet
+from fedbus.tools.review.csv_file import COLUMNS, PERSON, ROW_ID, Row, Sheet, has_only_usual_columns, read_sheet
 from fedbus.tools.review.store import Entry, GivenBy
 
 _GIVERS = ("", PERSON, *get_args(GivenBy))
@@ -36,7 +36,7 @@ def own_columns(path: Path, content: bytes, entries: Sequence[Entry], *, is_edit
     finder = _EntryFinder(entries)
     is_everything = not sheet.has_other_rows
     for row in sheet.rows:
-        if (row.given_by or "").lower() not in _GIVERS or any(map(str.isalpha, row.probability or "")):
+        if _has_note_in_usual_column(row):
             is_everything = False
         cells = _at(row.cells, positions)
         if not any(cells):
@@ -51,9 +51,15 @@ def own_columns(path: Path, content: bytes, entries: Sequence[Entry], *, is_edit
     return OwnColumns(rows, is_everything)
 
 
+def _has_note_in_usual_column(row: Row) -> bool:
+    given_by = (row.given_by or "").lower()
+    has_letters = any(map(str.isalpha, row.probability or ""))
+    return given_by not in _GIVERS or has_letters
+
+
 def _own_positions(sheet: Sheet) -> list[int]:
     """Return the positions of the columns that fedbus does not read, and that have a name or a cell."""
-    # Of two columns with one name, the reader takes the last.
+    # If two columns have the same name, the reader takes the last.
     by_name = {name: position for position, name in enumerate(sheet.names)}
     usual = {by_name[name] for name in COLUMNS if name in by_name}
     lines = [sheet.header, *(row.cells for row in sheet.rows)]

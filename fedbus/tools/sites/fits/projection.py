@@ -337,7 +337,7 @@ class _CurveOfPersons:
     """Adds up the rows of each person on a curve. The persons are in the order of their mean numbers.
 
     Attributes:
-        weights: with which each person lies at each knot, [persons, knots].
+        weights: each person's weight at each knot, [persons, knots].
         products: their sums of products, [knots, knots].
     """
 
