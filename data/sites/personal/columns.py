@@ -4,17 +4,19 @@ Evidence under any header:
 
 - Five rows have an e-mail address or a phone number in its usual groups.
 - A street with a house number recurs, or a tenth of the values have one.
+- Half of the values have a house number and a word such as "Green", or most numbers are grouped as short phone numbers.
 - Nearly all values are whole numbers of 9 to 13 digits and of about one length, which are neither rounded nor times.
 - Half of the values are full names, or nearly all are given or family names of which many mean nothing else.
+- Nearly all proper names have the form of full names, and few are technical terms.
 - Full names recur among ordinary words, such as "self" and "none".
 
 Less suffices under a header such as `Nachname`, `tel` or `street`. Names need more under one such as `hospital`,
 and plain digits do not count under one such as `amount`.
 
-Limits: without a telling header it misses names that no list has, fewer than four different given or family names,
-short phone numbers without separators, and streets without a house number or a word for street. It misses a postcode or
-a town by itself, and a few names among many other values. It is wrong about things that are named after persons, and
-about long codes and amounts, unless they have a header such as those above.
+Limits: without a telling header it misses single names that no list has, one or two such full names, fewer than four
+different given or family names, short phone numbers without separators, and streets without a house number or a word
+for street. It misses a postcode or a town by itself, and a few names among many other values. It is wrong about brands
+and foreign phrases that look like names, and about long codes and amounts, unless they have a header as above.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from enum import StrEnum
 import numpy as np
 
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.sites.personal import contacts
+from fedbus.data.sites.personal import contacts, terms
 from fedbus.data.sites.personal.headers import Topic, topics_of
 from fedbus.data.sites.personal.names import Likeness, as_name
 from fedbus.data.tables.content import Content, Contents
@@ -42,6 +44,10 @@ _JUDGED_NUMBERS = 20_000
 """Only so many long numbers are counted, because that needs sorting."""
 _FEWEST_ALIKE = 4
 """Fewest different values that count as personal only because all look alike, such as single words or plain digits."""
+_FEWEST_UNKNOWN = 3
+"""Fewest different full names that count by their form alone."""
+_FEWEST_EPONYMS = 3
+"""So many persons hardly all have the name of a disease or a pill."""
 _LONGEST_ABBREVIATION = 3
 """Letters of a value such as "ICU", which counts as an ordinary word."""
 _LONGEST_ADDRESSES = 120
@@ -54,6 +60,11 @@ _PLAIN_PHONE = re.compile(r"[05-9]\d{8}|\d{10,13}")
 """Digits that may be a phone number under any header. Smaller numbers are too often amounts or codes."""
 _WITH_TRUNK_PREFIX = re.compile(r"0[1-9]\d{8,10}")
 _AMOUNT = re.compile(r"\d{1,3}(?:\.\d{3})+|\d\d?(?: \d{3})+|-.*")
+_YEARS = range(1800, 2100)
+_ROUND_LIMIT = 50
+"""The limits of bands and shifts are multiples of this, or next to one."""
+_CODED_ANSWER = re.compile(r"\d\W+\D+")
+"""Such as "2 Light green"."""
 _TIME = re.compile(r"(?:[89]|1\d)\d{8}(?:\d{3})?|(?:19|20)\d\d[01]\d[0-3]\d{3,5}")
 """Seconds or milliseconds since 1970 in the years 1995 to 2033, or a time such as 202403151230."""
 _GERMAN_MOBILE = re.compile(r"1(?:5[12579]|6[023]|7\d)\d{7}")
@@ -152,7 +163,31 @@ def _bare_phones(values: Values, topics: set[Topic]) -> list[str]:
         return dialled if len(dialled) >= _SOME * len(values) else []
     if topics & {Topic.MEASURE, Topic.THING}:
         return []
-    return _alike_numbers(dialled, len(values)) or [*filter(_WITH_TRUNK_PREFIX.fullmatch, dialled)]
+    with_prefix = [*filter(_WITH_TRUNK_PREFIX.fullmatch, dialled)]
+    return _alike_numbers(dialled, len(values)) or _local_phones(values) or with_prefix
+
+
+def _local_phones(values: Values) -> list[str]:
+    """Return the short phone numbers, if most values with digits have their groups."""
+    local = [*filter(contacts.is_local_phone, values)]
+    if not local or _are_ranges(local):
+        return []
+    with_digits = [value for value in values if any(map(str.isdigit, value))]
+    return local if 2 * len(local) > len(with_digits) else []
+
+
+def _are_ranges(values: list[str]) -> bool:
+    """Return whether all values are periods, have round limits, or are bands that do not overlap."""
+    limits = sorted([*map(int, re.split("[ -]", value))] for value in values)
+    if any(len(pair) != 2 for pair in limits):
+        return False
+    if all(low in _YEARS for low, _ in limits):
+        return True
+    in_order = [limit for pair in limits for limit in pair]
+    have_hyphens = all("-" in value for value in values)
+    are_bands = have_hyphens and in_order == sorted(in_order)
+    rounded = [limit for limit in in_order if (limit + 1) % _ROUND_LIMIT <= 2]
+    return are_bands or 2 * len(rounded) > len(in_order)
 
 
 def _alike_numbers(dialled: list[str], count: int) -> list[str]:
@@ -178,6 +213,9 @@ def _are_times(numbers: list[str]) -> bool:
 def _addresses(values: Values, topics: set[Topic], fewest_rows: int) -> set[str]:
     """Return the values that are addresses. A few rare ones may be chance, as among the titles of films."""
     sure = {*filter(contacts.has_address, values)}
+    likely = sure | {*filter(contacts.may_be_address, values)}
+    if 2 * len(likely) >= len(values) and _are_streets(likely):
+        return likely
     if len(sure) < _FEW * len(values):
         sure = {value for value in sure if values[value] >= fewest_rows}
     return sure | _bare_addresses(values) if Topic.ADDRESS in topics else sure
@@ -187,10 +225,16 @@ def _bare_addresses(values: Values) -> set[str]:
     """Return the values that are addresses, under the header of an address."""
     addresses = {*filter(contacts.has_street, values)}
     numbered = {*filter(contacts.has_word_and_number, values)}
-    # In "zone 1" and "zone 2", only the number differs.
-    if len({"".join(filter(str.isalpha, value)) for value in numbered}) >= _FEWEST_ALIKE:
+    if _are_streets(numbered):
         addresses |= numbered
+    addresses |= {value for value in filter(contacts.may_be_address, values) if not _CODED_ANSWER.fullmatch(value)}
     return addresses if 2 * len(addresses) >= len(values) else set()
+
+
+def _are_streets(numbered: set[str]) -> bool:
+    """Return whether words with numbers are neither coded answers, nor one word with a count, such as "zone 2"."""
+    streets = {"".join(filter(str.isalpha, value)) for value in numbered}
+    return len(streets) > 1 and not all(map(_CODED_ANSWER.fullmatch, numbered))
 
 
 def _names(values: Values, topics: set[Topic], fewest_rows: int) -> list[str]:
@@ -198,6 +242,8 @@ def _names(values: Values, topics: set[Topic], fewest_rows: int) -> list[str]:
     shaped = _at_least(Likeness.SHAPE, values)
     if Topic.NAME in topics and 2 * len(shaped) >= len(values):
         return shaped
+    if not topics & {Topic.NAME, Topic.PERSON}:
+        shaped = _without_eponyms(shaped)
     listed = _at_least(Likeness.WEAK, shaped)
     likely = _at_least(Likeness.LIKELY, listed)
     sure = _at_least(Likeness.SURE, likely)
@@ -211,7 +257,27 @@ def _names(values: Values, topics: set[Topic], fewest_rows: int) -> list[str]:
     if is_announced or are_mostly_full or are_alike:
         return listed
     frequent = [value for value, rows in values.items() if rows >= fewest_rows]
-    return sure if _has_some_names(frequent) else []
+    if sure and _has_some_names(frequent):
+        return sure
+    return _unknown_names(shaped, values)
+
+
+def _without_eponyms(shaped: list[str]) -> list[str]:
+    """Leave out the names of diseases, operations and pills, unless a likely name of a person is among them."""
+    others = [value for value in shaped if not terms.is_eponym(as_name(value).words)]
+    eponyms = len(shaped) - len(others)
+    if eponyms < _FEWEST_EPONYMS or _at_least(Likeness.LIKELY, others):
+        return shaped
+    return others if eponyms >= len(_at_least(Likeness.WEAK, others)) else shaped
+
+
+def _unknown_names(shaped: list[str], values: Values) -> list[str]:
+    """Return the values with the form of full names, unless the column looks like one of technical terms."""
+    formed = [value for value in shaped if as_name(value).has_form]
+    if len(formed) < max(_NEARLY_ALL * len(shaped), _SOME * len(values)):
+        return []
+    has_enough = len(formed) >= _FEWEST_UNKNOWN or len(_at_least(Likeness.WEAK, formed)) > 1
+    return formed if has_enough and not terms.are_technical(values) else []
 
 
 def _has_some_names(frequent: list[str]) -> bool:

@@ -43,6 +43,9 @@ _LONGEST_FAMILY_NAME = 3
 """Characters of such a family name."""
 _LONGEST_ABBREVIATION = 2
 """Letters of a code such as that of a state, which is often a short name too."""
+_SYLLABLES = 2
+_LONGEST_SYLLABLE = 4
+"""Vietnamese, Korean and Chinese names have a family name and two short syllables."""
 _MOST_WORDS = 5
 _LONGEST_CELL = 200
 
@@ -63,11 +66,15 @@ class Likeness(IntEnum):
 
 
 class Name(NamedTuple):
-    """A cell's likeness, and its words without titles and initials. It `is_full` unless it is a single word."""
+    """A cell's likeness, and its words without titles and initials. It `is_full` unless it is a single word.
+
+    It `has_form` if it is written as full names are: two or three capitalised words, which are not ordinary or a place.
+    """
 
     likeness: Likeness
     words: tuple[str, ...] = ()
     is_full: bool = False
+    has_form: bool = False
 
 
 @lru_cache(maxsize=1 << 14)
@@ -95,7 +102,7 @@ def _judged(part: str) -> Name:
     if _MONTHS.issuperset(words) or len(words) > _MOST_WORDS:
         return Name(Likeness.NONE)
     lists = word_lists()
-    if any(word in lists.ordinary and not _is_listed(word) for word in words):
+    if _has_ordinary_word(all_words, words):
         # Beside a given name, an ordinary word may be a rare family name.
         may_be_name = len(words) == 2 and words[-1 if "," in part else 0] in lists.given
         return Name(Likeness.SHAPE, words, is_full=True) if may_be_name else Name(Likeness.NONE)
@@ -107,8 +114,31 @@ def _judged(part: str) -> Name:
         return Name(Likeness.WEAK, words, is_full)
     # Hyphens alone also join places and brands, such as Mercedes-Benz.
     if is_sure and not _HYPHENATED.fullmatch(part.strip()):
-        return Name(Likeness.SURE, words, is_full)
-    return Name(_likeness_of(words), words, is_full)
+        return Name(Likeness.SURE, words, is_full, has_form=True)
+    return Name(_likeness_of(words), words, is_full, _has_form(part, words))
+
+
+def _has_ordinary_word(all_words: list[str], words: tuple[str, ...]) -> bool:
+    """Return whether a word is ordinary and no name. The syllables of "Nguyen Van An" are words only by chance."""
+    lists = word_lists()
+    if not any(word in lists.ordinary and not _is_listed(word) for word in words):
+        return False
+    family_name, *syllables = all_words
+    are_syllables = len(syllables) == _SYLLABLES and max(map(len, syllables)) <= _LONGEST_SYLLABLE
+    if not (are_syllables and family_name in lists.family):
+        return True
+    return not any(_is_listed(word) and word not in lists.ordinary for word in all_words)
+
+
+def _has_form(part: str, words: tuple[str, ...]) -> bool:
+    written = [word for word in part.replace(",", " ").split() if word not in _BESIDE_NAMES]
+    if len(words) == 1 or len(written) not in {2, 3} or not all(word[0].isupper() for word in written):
+        return False
+    lists = word_lists()
+    abbreviations = [word for word in written if word.isupper() or word.endswith(".")]
+    has_abbreviation = bool(abbreviations) and not part.isupper()
+    has_place = any(word in lists.proper and word not in lists.given for word in words)
+    return not (has_abbreviation or has_place or lists.ordinary.issuperset(words))
 
 
 def _is_place(all_words: list[str], part: str) -> bool:

@@ -38,12 +38,18 @@ UNDER_ANY_HEADER = {
         "山田 太郎;佐藤 花子",
         "Zhang Wei;Li Na;Wang Fang;Kim Min-jun;Nguyen Van An",
         "Ashok Kumar;Priya Sharma;Mohammed Ali;Fatima Hassan",
+        "Chidi Okonkwo;Nguyen Van An;Oluwaseun Adeyemi",
+        "OKONKWO, CHIDI;ADEYEMI, OLUWASEUN",
+        "Zzyxa Qwerton;Blorp Vantik;Kwixo Drubnak;unknown",
+        "Tran Thi My;Kim So Yeon;Park Ji Won",
         "self;none;GP;Jane Doe",
         "emergency;walk-in;other;Jane Doe (daughter);son: John Doe",
         "no remarks;was seen by Dr. Müller at home;asked for Jane Doe to be called",
     ],
     Personal.NAME_PARTS: [
         "Anna;Ben;Clara;David;Emma;Felix;Greta;Hans",
+        "Wilson;Turner;Parkinson;Hodgkin;Schmidt",
+        "Diane;Heather;Yasmin;Susan;Linda",
         "john;mary;peter;susan;michael;linda",
         "Müller;Schmidt;Schneider;Fischer;Weber;Meyer",
         "SMITH;JOHNSON;WILLIAMS;BROWN;JONES;GARCIA;MILLER;DAVIS",
@@ -61,6 +67,11 @@ UNDER_ANY_HEADER = {
         "2025550100;3125550142;4155550177;6175550199",
         "447700900123.0;447700900456.0;447700900789.0;447700900012.0",
         "1523125001;1713920042;1604069912;1760406901",
+        "20 12 34 56;32 12 34 56",
+        "9123 0067;8234 0078;none",
+        "400 12 345",
+        "555-0100;555-0142",
+        "2345-6789;6123-0001",
         "letter;in person;none;call 07700 900123",
     ],
     Personal.EMAILS: ["jane@example.org", "none;by post;Jane <j.doe@mail.example.com>"],
@@ -79,6 +90,12 @@ UNDER_ANY_HEADER = {
         "ul. Przykładowa 5/7",
         "ул. Примерная, д. 5",
         "示例路12号",
+        "示例街F座",
+        "12 Example Park;31 Madeup Hill;7 Fictional Green",
+        "04656 Example Glen Apt. 960",
+        "Rose Cottage, Example Lane, Faketown",
+        "The Old Mill, Faketown, ZZ1 1ZZ",
+        "Esimerkkitie 8;Mallitie 12 A 4",
         "PO Box 12",
         "123 Example St",
         "Av. Ejemplo N° 12",
@@ -105,7 +122,10 @@ def test_personal_cells_need_no_header(expected: Personal, cells: str) -> None:
         ("referring_doctor", "Schmidt;Brown"),
         ("tel", "5550100;5550142"),
         ("Handy", "1713920042;1713920077"),
-        ("phone2", "555-0100;none"),
+        ("phone2", "55501 00;none"),
+        ("Address", "12 Example Park"),
+        ("Address", "Am Beispiel 1;Im Muster 2"),
+        ("surgeon", "Whipple;Hartmann;Nissen;Lewis"),
         ("addr1", "Am Beispiel 1;Im Muster 2;Příkladná 3;Zum Test 4"),
         ("Straße", "Musterweg;Beispielallee"),
     ],
@@ -120,6 +140,18 @@ def test_a_header_decides_where_the_cells_leave_doubt(header: str, cells: str) -
     [
         "Heart Failure;Parkinson Disease;Hodgkin Lymphoma;Crohn's Disease;Charles Bonnet syndrome;Down Syndrome",
         "Alzheimer;Parkinson;Huntington;Stroke;Epilepsy",
+        "Parkinson;Hodgkin;Crohn's;Wilson;Graves;Addison",
+        "Whipple;Hartmann;Nissen;Ivor Lewis;Roux-en-Y",
+        "Yasmin;Diane;Camila;Heather;Mirena",
+        "Escherichia Coli;Staphylococcus Aureus;Klebsiella Pneumoniae;Candida Albicans",
+        "Metoprolol Succinate;Insulin Glargine;Losartan Potassium",
+        "Astra Zeneca;Zimmer Biomet;Novo Nordisk;Boehringer Ingelheim",
+        "Innere Medizin;Allgemeine Chirurgie;Klinische Onkologie",
+        "1 Light Green;2 Dark Green;3 Low Point",
+        "10 Minute Walk;100 Meter Run;12 Lead Rest",
+        "0800-1600;1600-2400;2200-0600",
+        "1234-2345;2346-3456;3457-4999",
+        "2010-2014;2012-2016;2019 2020",
         "New York;Los Angeles;San Diego;Santa Clara;Ann Arbor;Virginia Beach",
         "Austin, Texas;Charlotte, NC;Atlanta, Georgia",
         "Virginia;Georgia;Washington;Montana;Nevada",
@@ -170,6 +202,7 @@ def test_categories_pass_without_a_header(cells: str) -> None:
         ("phone", "0;1"),
         ("contact", "cellular;telephone;unknown"),
         ("address", "U;R"),
+        ("address", "1 urban;2 rural;3 small village"),
         ("address", "zone 1;zone 2;zone 3;zone 4"),
         ("AddressChange", "no change;1 year;2 to 3 years;4 to 8 years;under 6 months"),
         ("street", "Pave;Grvl"),
@@ -207,6 +240,10 @@ def test_typed_numbers_are_phone_numbers_also_beside_gaps_and_codes() -> None:
 def test_a_few_stray_cells_do_not_cost_a_column(cell: str) -> None:
     assert kind_of_values("sex", {"female": 90, "male": 90, cell: 4}) is None
     assert kind_of_values("sex", {"female": 90, "male": 90, cell: 5}) is not None
+
+
+def test_eponyms_do_not_hide_a_person() -> None:
+    assert kind("V3", "Whipple;Hartmann;Nissen;Jane Doe") is not None
 
 
 def test_texts_that_mention_a_phone_number_stay_texts() -> None:
