@@ -18,10 +18,6 @@ const OF_USERS = {
   openRound: 'training',
   /** What a site does while a round waits for it. */
   siteAtWork: 'training',
-  /** Says how long a round waits for sites. */
-  patience:
-    'A round waits for every site. Once enough have answered, it excuses those that have a problem, are revoked, ' +
-    'or stay away for too long.',
   /** The setting `deadline_s`, in a sentence and as the label of a field. */
   deadline: 'a deadline',
   deadlineLabel: 'Deadline',
@@ -101,7 +97,6 @@ const OF_STUDIES: Wording = {
   ...OF_FITS,
   openRound: 'collecting sums',
   siteAtWork: 'computing sums',
-  patience: 'A round waits for every site, because a study leaves none out.',
   outline: ({ users }) => `${quantity(users, 'sites')}, an analysis plan`,
 };
 

@@ -35,6 +35,9 @@ export function problemOf(data: (Pick<UserEvaluated, 'problem'> & Partial<JoinDe
   return data.column ? `${text} (“${data.column}”)` : text;
 }
 
+/** Return whether a site's operator has yet to approve or refuse the run. */
+export const isUndecided = ({ joined }: RealUser): boolean => joined?.problem === 'undecided';
+
 /** Return which tables a site has withheld from its scores, or an empty text. */
 export function leftOutOf(evaluation: UserEvaluated | undefined): string {
   const tables = evaluation?.score?.left_out ?? [];

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { metricBy, reportedCriteria, scoreText } from '../../src/dashboard/metric';
 import { statusText } from '../../src/dashboard/run/progress_text';
+import { situationOf } from '../../src/dashboard/run/situation';
 import { stateOf } from '../../src/dashboard/user_states';
 import { bestRound } from '../../src/runs/best';
 import { awaitedUsers, problemOf, userCurves } from '../../src/runs/real_users';
@@ -49,6 +50,19 @@ test('a site is awaited until it answers or is excused, which is no rejection', 
   expect([stateOf(round.tasks.get('bern')!), rejectedTasks(round), round.rejections]).toEqual(['excused', [], 0]);
   add('run.finished', { status: 'cancelled' });
   expect(awaitedUsers(view, 'update')).toEqual([]);
+});
+
+test('a wait for approval is normal, and a refusal is named', () => {
+  const { view, add } = started();
+  add('round.started', { round: 1 });
+  add('round.planned', { round: 1, users: 2, quorum: 2, learning_rate: 0.1, base_model: REF, spec: REF });
+  for (const user of SITES) add('user.joined', { user, problem: 'undecided' });
+  const situation = () => situationOf(view, { now: 0, devices: null, sites: new Map(), obstacles: [] });
+  const command = 'fedbus site approve study';
+  expect(situation()).toMatchObject({ tone: 'working', title: 'Waiting for approval at bern, lyon', command });
+  add('user.joined', { user: 'lyon', problem: 'declined' });
+  const text = 'Check the sites: lyon has refused the study. To approve the study at bern:';
+  expect(situation()).toMatchObject({ tone: 'waiting', text, command });
 });
 
 test('the latest answer of a site counts', () => {

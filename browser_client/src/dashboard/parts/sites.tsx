@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { leastRange } from '../../runs/chance';
 import type { RunContents } from '../../runs/contents';
 import { isMoreBetter, needsClasses } from '../../runs/criterion';
-import { leftOutOf, owedBy, problemOf, userCurves } from '../../runs/real_users';
+import { isUndecided, leftOutOf, owedBy, problemOf, userCurves } from '../../runs/real_users';
 import type { TaskView } from '../../runs/round_view';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
 import type { RealUser } from '../../runs/site_joins';
@@ -13,6 +13,7 @@ import { asSentence, capital, counted, quantity } from '../format';
 import { criteriaOf, metricBy, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
 import { roundName } from '../run_texts';
+import { approveCommand } from '../starting/site_commands';
 import { stateOf } from '../user_states';
 import { wordingOf } from '../wording';
 import { Change } from './change';
@@ -101,11 +102,13 @@ function Site(props: SiteProps): JSX.Element {
   // which a site sends only once, so a page that was opened later has missed it.
   const isPresent = connection ? connection === 'connected' : task?.state === 'working';
   const isTraining = owed === 'update' && joined?.problem === null && isPresent;
-  const activity = isTraining ? (
-    <Chip kind="training">{wordingOf(view.has).siteAtWork}</Chip>
-  ) : (
-    <Chip kind="awaited">{owed} awaited</Chip>
-  );
+  const hasRefused = joined?.problem === 'declined';
+  // An operator's decision is no fault.
+  const isDecision = hasRefused || isUndecided(site);
+  let activity = <Chip kind="awaited">{owed} awaited</Chip>;
+  if (isTraining) activity = <Chip kind="training">{wordingOf(view.has).siteAtWork}</Chip>;
+  else if (hasRefused) activity = <Chip kind="awaited">refused</Chip>;
+  else if (isUndecided(site)) activity = <Chip kind="open">approval awaited</Chip>;
   const evaluation = evaluations.get(until ?? Math.max(...evaluations.keys()));
   const note = isExcused ? `round ${round!.round} went on without it: ${task.reason}` : whatIsMissing(site, evaluation);
   return (
@@ -117,18 +120,36 @@ function Site(props: SiteProps): JSX.Element {
       </div>
       <small>{sizesText(view.has, site, task, evaluation)}</small>
       {(problem || note) && (
-        <p class={problem ? 'problem' : 'lead'}>
+        <p class={problem && !isDecision ? 'problem' : 'lead'}>
           <ExternalText>{asSentence(problem || note)}</ExternalText>
         </p>
       )}
-      {owed && !isExcused && connection === 'revoked' && (
-        <p class="lead">
-          <code>fedbus site invite {user}</code> lets it in again. <code>fedbus watch {name}</code> shows how to go on
-          without it.
-        </p>
-      )}
+      {owed && !isExcused && <WayOn site={site} run={view.run} isRevoked={connection === 'revoked'} />}
       {view.has.interim_models && <SiteScores {...props} />}
     </li>
+  );
+}
+
+/** Name the commands that end the wait for a site which is revoked, or lacks its operator's approval. */
+function WayOn({ site, run, isRevoked }: { site: RealUser; run: string; isRevoked: boolean }): JSX.Element | null {
+  const without = (
+    <>
+      <code>fedbus watch {run}</code> shows how to go on without it.
+    </>
+  );
+  if (isRevoked) {
+    return (
+      <p class="lead">
+        <code>fedbus site invite {site.user}</code> lets it in again. {without}
+      </p>
+    );
+  }
+  if (site.joined?.problem === 'declined') return <p class="lead">{without}</p>;
+  if (!isUndecided(site)) return null;
+  return (
+    <p class="lead">
+      There, <code>fedbus site studies {run}</code> shows the study, and <code>{approveCommand(run)}</code> approves it.
+    </p>
   );
 }
 

@@ -10,7 +10,6 @@ import { counted, quantity } from '../format';
 import type { OpenRun } from '../model';
 import { Bar, Card, ExternalText, Link } from '../parts/elements';
 import { UserGrid } from '../parts/user_grid';
-import { wordingOf } from '../wording';
 import { endReason } from './progress_text';
 
 /** The card on a run's page. `round` is null until the first round is planned. */
@@ -42,9 +41,18 @@ export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | 
       aside={<Link to={{ view: 'round', run: name, round: round.round }}>Round details</Link>}
     >
       <RoundProgress run={run} round={round} />
-      {view.real_users.size > 0 && view.finished_at === null && <p class="lead">{wordingOf(view.has).patience}</p>}
+      {view.real_users.size > 0 && view.finished_at === null && <p class="lead">{patienceOf(round)}</p>}
       <UserGrid run={run} round={round} />
     </Card>
+  );
+}
+
+/** Say how long a round waits for sites. */
+function patienceOf({ quorum, users }: RoundView): string {
+  if (quorum >= users) return 'This round needs the answer of every site, and waits for it.';
+  return (
+    `This round needs the answers of ${quantity(quorum, 'sites')}. It then goes on without those that have refused, ` +
+    'cannot take part, or stay away or undecided for too long.'
   );
 }
 

@@ -2,13 +2,14 @@
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
 import { absentHelpers } from '../../runs/privacy';
-import { problemOf } from '../../runs/real_users';
+import { isUndecided, problemOf } from '../../runs/real_users';
 import { currentRound, roundsDone, type RunView } from '../../runs/run_view';
 import { secondsBetween } from '../../runs/timing';
 import type { Obstacle } from '../../schemas/generated/gateway';
 import { asSentence, capital, NAMES_IN_A_LINE, quantity, shortList } from '../format';
 import { isFault } from '../obstacles';
 import { modelName } from '../run_texts';
+import { approveCommand } from '../starting/site_commands';
 import { statusText } from './progress_text';
 
 export interface Situation {
@@ -16,6 +17,8 @@ export interface Situation {
   readonly title: string;
   /** Whole sentences. They can contain text from events. */
   readonly text: string;
+  /** A shell command that completes the text. */
+  readonly command?: string;
   /** The gateway's diagnosis, in place of a text. */
   readonly obstacles?: readonly Obstacle[];
   /** What the person who manages the run should do next, if anything. */
@@ -66,16 +69,24 @@ export function situationOf(view: RunView, presence: Presence, shortfall = ''): 
     const text = `${heldBackText(view)} Pages keep ${modelName(view.visitors!.shared_round)}.`;
     return { tone: 'waiting', title: 'Pages do not get the newest model', text, step: 'see-rounds' };
   }
-  const troubles = siteTroubles(view, presence);
-  if (troubles.length > 0) {
-    return {
-      tone: 'waiting',
-      title,
-      text: `Check the sites: ${shortList(troubles, NAMES_IN_A_LINE)}.`,
-      step: 'see-sites',
-    };
+  return waitForSites(view, presence, title) ?? { tone: 'working', title, text: outlook(view, presence) };
+}
+
+/** Say which sites hold the run up, if any. Every study begins with a wait for approvals, so that is no trouble. */
+function waitForSites(view: RunView, presence: Presence, progress: string): Situation | null {
+  const troubles = shortList(siteTroubles(view, presence), NAMES_IN_A_LINE);
+  const deciding = [...view.real_users.values()].filter((site) => !site.withdrawn && isUndecided(site));
+  const names = deciding.map(({ user }) => user);
+  const undecided = shortList(names, NAMES_IN_A_LINE);
+  const command = approveCommand(view.run);
+  if (troubles !== '') {
+    const text = `Check the sites: ${troubles}.`;
+    const trouble = { tone: 'waiting', title: progress, text, step: 'see-sites' } as const;
+    return undecided === '' ? trouble : { ...trouble, text: `${text} To approve the study at ${undecided}:`, command };
   }
-  return { tone: 'working', title, text: outlook(view, presence) };
+  if (undecided === '') return null;
+  const text = 'Each site reads the study first. To take part, its operator runs:';
+  return { tone: 'working', title: `Waiting for approval at ${undecided}`, text, command };
 }
 
 /** Present a diagnosis. `progress` is the title that the run's events give. */
@@ -129,7 +140,9 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
     if (withdrawn) return [];
     if (connection !== 'connected') return `${user} is ${connection}`;
     if (joined === null) return `${user} has not joined`;
-    if (view.has.study && joined.problem === 'inexact') return `${user} waits for its operator`;
+    if (joined.problem === 'undecided') return [];
+    if (joined.problem === 'declined') return `${user} has refused the study`;
+    if (joined.problem === 'inexact') return `${user} waits for its operator`;
     return problemOf(joined) === '' ? [] : `${user} has a problem`;
   });
 }

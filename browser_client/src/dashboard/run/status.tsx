@@ -30,7 +30,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
     obstacles: isNow ? dashboard.obstaclesOf(view.run) : [],
   };
   const shortfall = shortfallOf(comparisonOf(run.playback));
-  const { tone, title, text, step, obstacles = [] } = situationOf(view, presence, shortfall);
+  const { tone, title, text, command, step, obstacles = [] } = situationOf(view, presence, shortfall);
   // Find the round whose failure has ended the run.
   const failed = [...view.rounds.values()].find((round) => round.failed && !round.isDropped);
   const needsDevice = step === 'add-device';
@@ -51,7 +51,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
           ))}
           {obstacles.length === 0 && (
             <p class="lead">
-              <ExternalText>{text}</ExternalText>{' '}
+              <ExternalText>{text}</ExternalText> {command && <code>{command}</code>}
               {needsDevice && isNow && (
                 <>
                   In a terminal: <code>fedbus client --native 1</code>

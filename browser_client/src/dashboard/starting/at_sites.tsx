@@ -14,7 +14,7 @@ import { Chip, Link } from '../parts/elements';
 import { Heading } from '../parts/heading';
 import { useDraft } from './drafts';
 import { Field, Options } from './fields';
-import { inviteCommand, startCommands } from './site_commands';
+import { approveCommand, inviteCommand, startCommands } from './site_commands';
 import { stateAt, Step } from './steps';
 
 const Form = record({ names: text(), data: literal('table', 'texts', 'photos'), column: text() });
@@ -33,6 +33,8 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
   const [form, setForm] = useDraft('site-form', Form, { names: '', data: 'table', column: '' });
   const invited = sites.filter(({ state }) => state !== 'revoked');
   const connected = sites.filter(({ state }) => state === 'connected').map(({ site }) => site);
+  const chosen = invited.filter(({ site }) => connected.length === 0 || connected.includes(site));
+  const hasBudget = chosen.some(({ budget }) => budget !== null);
   const started = useStartedRuns();
   let currentStep = 4;
   if (invited.length === 0) currentStep = 1;
@@ -73,8 +75,13 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
           <CopyBlock
             id="start-commands"
             label="commands"
-            text={startCommands(connected, form.data, form.column.trim())}
+            text={startCommands(connected, form.data, form.column.trim(), hasBudget)}
           />
+          {hasBudget && (
+            <p class="lead">
+              A site has a privacy budget. This prints the command that starts the run, and how much of it that spends.
+            </p>
+          )}
           <small>
             <code>fedbus run start --help</code> lists all other settings, such as secure aggregation and differential
             privacy.
@@ -85,7 +92,7 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
           {started.map((run) => (
             <p key={run}>
               <Link to={{ view: 'run', run }}>{run}</Link> has started. Each site joins it after its own{' '}
-              <code>fedbus site approve {run}</code>
+              <code>{approveCommand(run)}</code>
             </p>
           ))}
         </Step>

@@ -18,15 +18,26 @@ export function inviteCommand(gateway: string, sites: readonly string[]): string
   return `FEDBUS_GATEWAY_URL=${quoted(gateway.replace(/\/$/, ''))} fedbus site invite ${sites.map(quoted).join(' ')}`;
 }
 
+export const approveCommand = (run: string): string => `fedbus site approve ${run}`;
+
 /**
  * Return two commands. The first writes the schema, and the second starts the run with it. If `sites` is empty, all
  * invited ones take part. `labelColumn` is the column of a table to predict, or empty.
+ *
+ * If a site has a privacy budget, return only the first. Its output has the second, with an ε that fits what is left.
  */
-export function startCommands(sites: readonly string[], data: SiteData, labelColumn: string): string {
+export function startCommands(
+  sites: readonly string[],
+  data: SiteData,
+  labelColumn: string,
+  hasBudget: boolean,
+): string {
   const names = quoted(sites.join(',') || 'all');
   const schema = ['fedbus site schema'];
   if (sites.length > 0) schema.push(`--sites ${names}`);
   if (data === 'table' && labelColumn !== '') schema.push(`--label ${quoted(labelColumn)}`);
+  schema.push('-o schema.json');
+  if (hasBudget) return schema.join(' ');
   const start = `fedbus run start --sites ${names} --like schema.json ${MODELS[data]} --start-round`;
-  return `${schema.join(' ')} -o schema.json &&\n${start}`;
+  return `${schema.join(' ')} &&\n${start}`;
 }

@@ -66,12 +66,17 @@ export const ClientInfo = record({
 });
 export type ClientInfo = Checked<typeof ClientInfo>;
 
+/** The privacy budget that a site has for each of its rows, as the site states it. */
+export const SiteBudget = record({ left: real });
+export type SiteBudget = Checked<typeof SiteBudget>;
+
 /** What the gateways know about an invited site. */
 export const SiteState = record({
   site: text(),
   state: literal('connected', 'away', 'revoked'),
   expired: withDefault(flag, false),
   withheld: optional(literal('undecided', 'declined', 'held_back')),
+  budget: optional(SiteBudget),
   undecided: withDefault(integer(0), 0),
   declined: withDefault(integer(0), 0),
 });
