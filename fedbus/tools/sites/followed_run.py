@@ -43,6 +43,7 @@ from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.file_names import to_file_name
+from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.values import Ref
@@ -501,9 +502,17 @@ class FollowedRun:
         shutil.rmtree(self._work_folder, ignore_errors=True)
 
     async def _export(self, participant: Participant) -> None:
-        folders = await self._in_thread("the export", partial(export_models, self.feed.events, participant))
+        is_study = participant.run.started.config.is_study
+        try:
+            folders = await self._in_thread("the export", partial(export_models, self.feed.events, participant))
+        except OutputTakenError as error:
+            # The work folder stays, so the next start repeats the export. A site cannot choose another place for it.
+            message = f"the {'report' if is_study else 'model'} was not saved: {error.message}"
+            raise SiteProblemError(
+                "failed", message, hint="move what is in the way, and start the site again"
+            ) from None
         for number, folder in folders.items():
-            result = "the report" if participant.run.started.config.is_study else f"the model of round {number}"
+            result = "the report" if is_study else f"the model of round {number}"
             log.info("%s: %s is in %s", self._run, result, folder)
 
     async def _log_own_scores(self, participant: Participant, model: Ref) -> None:

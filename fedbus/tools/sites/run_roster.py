@@ -110,6 +110,7 @@ class RunRoster:
             _end_site(name, finished, run.problem)
         if problem := run.problem:
             log.error("%s: %s", name, problem.with_hint)
+        if problem and not ended:
             log.error("%s: this site stays out of the run until you start the site again", name)
 
     def takes_part(self, run: str) -> bool:
