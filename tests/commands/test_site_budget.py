@@ -67,3 +67,37 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
     studies = await shell.run("site", "studies", "-o", "bern", COLUMNS="200")
     assert re.search(r"(?s)shared.* 31%.*@summary.* 10%.*rest.*100% of it is spent.*have cheated", studies)
     assert "is left at bern" in await shell.run("run", "start", "--from", "rest", code=2)
+
+
+@pytest.mark.large
+async def test_printed_commands_start_a_run_and_leave_budget_for_another(shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon")
+    patients(0, 900).to_csv(shell.folder / "bern.csv", index=False)
+    bern, _ = await asyncio.gather(federation.join("bern", "--epsilon", "8"), federation.join("lyon", asks=True))
+    await shell.run("site", "refuse", "@summary", "-o", "lyon")
+    said = await shell.run("site", "schema", "--label", "ill", "--classes", "0,1")
+    assert "check: no summary has come from lyon" in said
+    assert "--map" not in said
+
+    start = re.search(r"next: fedbus (.*)", said)[1]
+    said = await shell.run(*start.split())
+    await federation.until("NAME", UpdateSubmitted, user="bern")
+    too_much = ("run", "start", "--from", "NAME", "--row-epsilon", "7")
+    assert "fedbus run cancel NAME" in await shell.run(*too_much, code=2, COLUMNS="300")
+
+    edited = shell.folder / "bern/again/model/README.md"
+    edited.parent.mkdir(parents=True)
+    edited.write_text("my notes")
+    cancel, again = re.search(r"to go on without lyon: fedbus (.*) && fedbus (.*)", said).groups()
+    await shell.run(*cancel.split())
+    await shell.run(*again.split(), "--name", "again")
+    assert (await federation.until("again"))[-1].status == "completed"
+    await bern.says("again: the model was not saved")
+    await bern.stop()
+    assert "stays out" not in bern.said
+    edited.rename(shell.folder / "notes.md")
+    await (await federation.join("bern")).says("again: the model of round")
+    left = re.search(
+        r"further study can have ε = ([\d.]+)", await shell.run("site", "studies", "-o", "bern", COLUMNS="300")
+    )
+    assert float(left[1]) > 5

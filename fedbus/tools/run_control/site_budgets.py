@@ -9,6 +9,7 @@ Each site enforces its budget itself. The checks here spare the coordinator a ru
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -24,13 +25,14 @@ from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.manifest import TRAINABLE
-from fedbus.bus.interface import Objects
+from fedbus.bus.interface import EventBus, Objects
 from fedbus.data.sites.summary import Summary
 from fedbus.data.wording import listed
 from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.model import read_model
 from fedbus.statistics.fits.noisy.fit import NoisyFit, noisy_fit_of
 from fedbus.statistics.fits.noisy.forecast import HELD_OUT_SHARE, cost_in_words, exact_rows, roughly, widening
+from fedbus.tools.run_control.budget_advice import reserving_runs
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunObjects, SiteSources
 
@@ -44,15 +46,17 @@ class SiteBudgets:
     Args:
         states: all of the run's sites. A site's ``budget``, if it has one, states the ε that is ``left``.
         rows: the number of rows of each site for which it is known, from its budget or else from its summary.
+        reserving: the open runs for which a site with too little left has reserved a part of its budget.
     """
 
-    def __init__(self, states: Sequence[SiteState], rows: Sequence[float]) -> None:
+    def __init__(self, states: Sequence[SiteState], rows: Sequence[float], reserving: Sequence[str] = ()) -> None:
         self._sites = len(states)
         self._budgets = {state.site: state.budget for state in states if state.budget}
         self._rows = rows
+        self._reserving = reserving
 
     @classmethod
-    async def of(cls, states: Sequence[SiteState], objects: Objects) -> SiteBudgets:
+    async def of(cls, states: Sequence[SiteState], objects: Objects, reserving: Sequence[str]) -> SiteBudgets:
         """Return the budgets of these sites."""
         rows: list[float] = []
         for state in states:
@@ -63,7 +67,7 @@ class SiteBudgets:
                     summary = Summary.model_validate_json(await objects.get(state.summary))
                     # A summary counts only the training rows, so the held-out share is added.
                     rows.append(summary.training_examples / (1 - HELD_OUT_SHARE))
-        return cls(states, rows)
+        return cls(states, rows, reserving)
 
     @property
     def _left(self) -> float:
@@ -99,24 +103,31 @@ class SiteBudgets:
         sharing = min(agreed, config.share_noise or agreed)
         config = config.model_copy(update={"share_noise": sharing if sharing > 1 else None})
 
-        # What a study spends is gone for good. So the ε of an earlier run does not count as a choice for this one.
-        is_inherited = run.changes is not None and fields.ROW_EPSILON not in run.changes
-        epsilon = None if is_inherited else config.row_epsilon
+        epsilon = _chosen_epsilon(run)
         needed = epsilon or MIN_ROW_EPSILON
         lacking = [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < needed]
         if self._left < MIN_ROW_EPSILON:
-            raise WrongUsageError(
-                f"too little of the privacy budget is left at {listed(lacking)}",
-                hint="ask for a larger --epsilon, or choose other `sites`",
-            )
+            message = f"too little of the privacy budget is left at {listed(lacking)}"
+            raise self._refusal(message, "choose other `sites`, or ask for a larger --epsilon, which protects less")
         if epsilon is None:
             left = listed(f"{site} ({budget.left:g})" for site, budget in self._budgets.items())
             message = f"the run needs `row_epsilon`, which it spends for good from the ε that is left at {left}"
-            raise WrongUsageError(message, hint=self._choices(config, formula))
+            raise self._refusal(message, self._choices(config, formula))
         if lacking:
             message = f"the run needs ε = {epsilon:g}, and less of the privacy budget is left at {listed(lacking)}"
-            raise WrongUsageError(message, hint=self._choices(config, formula))
+            raise self._refusal(message, self._choices(config, formula))
         return config
+
+    def _refusal(self, message: str, hint: str) -> WrongUsageError:
+        """Return the error for a budget that does not allow the start. Open runs that reserve a part come first."""
+        if not self._reserving:
+            return WrongUsageError(message, hint=hint)
+        runs = "runs" if len(self._reserving) > 1 else "run"
+        cancel = " && ".join(f"fedbus run cancel {run}" for run in self._reserving)
+        return WrongUsageError(
+            f"{message}, while more is reserved for the open {runs} {listed(self._reserving)}",
+            hint=f"to free what is not spent yet: {cancel}. Otherwise, {hint}",
+        )
 
     def _choices(self, config: RunConfig, formula: Formula | None) -> str:
         """Return the ε for some usual parts of what is left, each with the precision that it would give."""
@@ -166,11 +177,25 @@ class SiteBudgets:
             )
 
 
+def _chosen_epsilon(run: PreparedRun) -> float | None:
+    # What a study spends is gone for good. So the ε of an earlier run does not count as a choice for this one.
+    is_inherited = run.changes is not None and fields.ROW_EPSILON not in run.changes
+    return None if is_inherited else run.config.row_epsilon
+
+
+def short_of_budget(run: PreparedRun, states: Sequence[SiteState]) -> list[str]:
+    """Return the sites whose budgets do not allow a run as it is. Without a chosen ε, no budget does."""
+    needed = _chosen_epsilon(run) or math.inf
+    return [state.site for state in states if state.budget and state.budget.left < needed]
+
+
 async def within_budgets(
-    run: PreparedRun, states: Sequence[SiteState], objects: Objects
+    run: PreparedRun, states: Sequence[SiteState], bus: EventBus
 ) -> tuple[PreparedRun, list[Notice]]:
     """Return a run with the noise that these sites need, and its notices. Raise FedbusError if it cannot work."""
-    budgets = await SiteBudgets.of(states, objects)
+    objects = bus.objects
+    short = short_of_budget(run, states)
+    budgets = await SiteBudgets.of(states, objects, await reserving_runs(bus, short) if short else ())
     has_noise = run.config.row_epsilon or any(state.budget for state in states)
     base_model = await base_model_of(run, objects) if has_noise and run.config.table_fit else None
     formula = read_model(base_model).formula if base_model else None

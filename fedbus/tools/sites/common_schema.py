@@ -35,16 +35,17 @@ def merged_schema(
         PreparationError: no schema can be made from these summaries.
     """
     valid = {}
-    conflicts = []
+    conflicts: list[str] = []
+    unusable = []
     for site, content in sorted(summaries.items()):
         try:
             summary = Summary.model_validate_json(content[:MAX_SITE_BYTES])
         except ValidationError:
-            conflicts.append(f"the summary of {site} is invalid; it may have another version of fedbus")
+            unusable.append(f"the summary of {site} is invalid; it may have another version of fedbus")
             continue
         # The output of `fedbus data prepare` is already encoded, so it cannot adapt to a new schema.
         if summary.data == "prepared table":
-            conflicts.append(f"{site} has a prepared table, which fits only if it was prepared --like this schema")
+            unusable.append(f"{site} has a prepared table, which fits only if it was prepared --like this schema")
         else:
             valid[site] = summary
     with_few = [site for site, summary in valid.items() if summary.has_few_persons]
@@ -52,12 +53,15 @@ def merged_schema(
     if with_few:
         few_persons = [f"the rows of {listed(with_few)} are those of too few persons for a summary with values or sums"]
     if not valid:
-        message = "; ".join(["no site has sent a usable summary of its data", *conflicts[:3]])
+        message = "; ".join(["no site has sent a usable summary of its data", *unusable[:3]])
         hint = "each site sends one after fedbus site join, and its own fedbus site approve @summary"
         raise errors.PreparationError(message, hint=hint)
+    # These are no conflicts, because no other spelling of the data would settle them.
+    for sentence in [*few_persons, *unusable]:
+        check(one_line(sentence))
     try:
         schema = merge(valid, LabelChoice(label, event, classes, predict), Remarks(conflicts.append, check))
     except errors.PreparationError as error:
         message = "; ".join([error.message, *few_persons])
         raise errors.PreparationError(one_line(message), hint=one_line(error.hint)) from None
-    return editable_json(schema), [*map(one_line, [*few_persons, *conflicts])]
+    return editable_json(schema), [*map(one_line, conflicts)]

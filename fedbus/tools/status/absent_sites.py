@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.protection import OWN_HELPER
-from fedbus.agents.core.schemas.real_users import PROBLEMS
+from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteState
 from fedbus.bus.client import Bus
 from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.tools.views.refusals import refusal_of
@@ -21,7 +21,8 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
     """Return why awaited sites cannot answer, and how to go on. A connected site without a problem is only slow."""
     if view.started is None or not view.awaited_users:
         return []
-    states = {site.site: site.state for site in await site_states(bus)}
+    invited = await site_states(bus)
+    states = {site.site: site.state for site in invited}
     # A site that is not listed has no valid token.
     reasons = {name: _why_absent(view, name, states.get(name, "revoked")) for name in view.awaited_users}
     absent = [name for name, reason in reasons.items() if reason]
@@ -36,9 +37,32 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
     if len(others) >= quorum_of(quorum.fraction, view.users):
         lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
     elif others and not view.started.config.share_min_count:
-        again = _command_to_continue(view, others)
-        lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
+        budgets = [site for site in invited if site.site in others and site.budget]
+        lines += _way_without(view, absent, others, budgets)
     return lines
+
+
+def _way_without(
+    view: RunView, absent: Sequence[str], others: Sequence[str], budgets: Sequence[SiteState]
+) -> list[str]:
+    """Say how to replace the run by one of the other sites. ``budgets`` are those of them with a privacy budget."""
+    without = f"to go on without {', '.join(absent)}"
+    line = f"{without}: fedbus run cancel {view.run} && {_command_to_continue(view, others)}"
+    if not budgets:
+        return [line]
+    # Imported here, because other runs need no accounting of privacy.
+    from fedbus.tools.run_control.budget_advice import suggested_epsilon, unspent_cost
+
+    assert view.started is not None
+    config = view.started.config
+    sites = ", ".join(site.site for site in budgets)
+    epsilon = suggested_epsilon(budgets, freed=unspent_cost(config, len(view.rounds)))
+    if epsilon is None or config.row_epsilon is None:
+        return [f"{without}, a new run would need more of the privacy budget than can be spared at {sites}"]
+    return [
+        f"{line} --row-epsilon {min(epsilon, config.row_epsilon):g}",
+        f"that --row-epsilon spends at most half of the privacy budget that is then left at {sites}",
+    ]
 
 
 def _why_absent(view: RunView, name: str, state: str) -> str:

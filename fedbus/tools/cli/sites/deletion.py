@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
 
 from fedbus.agents.core.rounds.protected_settings import fewest_users, has_same_protection
+from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.schemas.invitations import invited_sites
@@ -32,6 +33,7 @@ from fedbus.tools.run_control.deletion.removal import (
     withdraw_site,
 )
 from fedbus.tools.run_control.lineage import RunHistory, read_lineage
+from fedbus.tools.run_control.site_lookup import site_states
 
 Yes = Annotated[bool, typer.Option("--yes", help="Do not ask before deleting.")]
 STAYS_OF_A_SITE = """
@@ -103,18 +105,20 @@ async def _withdraw(site: str) -> None:
         lineage = await read_lineage(bus)
         still_open = await open_runs(bus)
         invited = invited_sites(await bus.tokens.all(), datetime.now(UTC))
+        runs = lineage.containing(site)
+        with_noise = [run for run in runs if run.started.config.row_epsilon]
+        states = await site_states(bus) if with_noise else []
     typer.echo(f"{site} is withdrawn: {_counts(erased)}.")
     if erased.postponed:
         # No event refers to these objects yet, but they are so new that one may still follow.
         uploads = number_of(erased.postponed, "recent uploads")
         typer.echo(f"Kept {uploads} of unknown origin, which a run may still need. Repeat this command in an hour.")
-    runs = lineage.containing(site)
     typer.echo(f"\nModels that contain {site}, and how to make them without it:" if runs else "No model contains it.")
     valid = {name for name, is_valid in invited.items() if is_valid}
     for run in runs:
         state = ", and the run is still open" if run.started.run in still_open else ""
         typer.echo(f"  {run.started.run}: {_rounds_with(site, run)}{state}")
-        typer.echo(f"    {how_to_repeat(run, valid)}")
+        typer.echo(f"    {how_to_repeat(run, valid, states, studies=len(with_noise))}")
         if researcher := run.started.owner:
             typer.echo(f"    Let the researcher {researcher} start it. A researcher sees only their own runs.")
         if run.started.config.row_epsilon:
@@ -132,8 +136,13 @@ def _rounds_with(site: str, run: RunHistory) -> str:
     return f"from round {run.first_rounds[site]} on"
 
 
-def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
-    """Return the command that repeats a run with its invited sites, from an untrained model. Or say why none can."""
+def how_to_repeat(
+    run: RunHistory, invited: Collection[str], states: Sequence[SiteState] = (), *, studies: int = 1
+) -> str:
+    """Return the command that repeats a run with its invited sites, from an untrained model. Or say why none can.
+
+    ``states`` has the sites' privacy budgets, which have to last for so many repeated ``studies``.
+    """
     ancestry = run.ancestry(run.started.config.rounds)
     first, _ = ancestry[-1]
     config = first.started.config
@@ -154,6 +163,15 @@ def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
         words.append("--round 0")
     if first is not run:
         words.append(f"--rounds {sum(number for _, number in ancestry)}")
+    budgets = [state for state in states if state.site in sites and state.budget]
+    if budgets and config.row_epsilon:
+        # Imported here, because other runs need no accounting of privacy.
+        from fedbus.tools.run_control.budget_advice import suggested_epsilon
+
+        epsilon = suggested_epsilon(budgets, studies=studies)
+        if epsilon is None:
+            return "Too little of its sites' privacy budgets is left to repeat it."
+        words.append(f"--row-epsilon {min(epsilon, config.row_epsilon):g}")
     return " ".join([*words, "--sites", ",".join(sites), "--start-round"])
 
 

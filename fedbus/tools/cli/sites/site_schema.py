@@ -7,7 +7,7 @@ changed.
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
@@ -34,11 +34,14 @@ _SHOWN_NAMES = 20
 
 
 class _Offers(NamedTuple):
-    """The summaries by site, the sites that have sent none, and those that have a privacy budget."""
+    """The summaries by site, and the states of all chosen sites. A rehearsal has no states."""
 
     summaries: dict[str, bytes]
-    silent: Sequence[str] = ()
-    with_budget: Sequence[str] = ()
+    states: Sequence[SiteState] = ()
+
+    @property
+    def with_budget(self) -> list[str]:
+        return [state.site for state in self.states if state.budget]
 
 
 @for_researchers
@@ -102,15 +105,15 @@ async def schema(
     class_names = [name.strip() for name in classes.split(",")] if classes else []
     checks: list[str] = []
     content, conflicts = merged_schema(offers.summaries, label, event, class_names, predict, check=checks.append)
-    if offers.silent:
-        silent = listed(offers.silent, _SHOWN_NAMES)
-        conflicts.insert(0, f"no summary has come from {silent}, so the schema may not fit there")
+    if silent := [state.site for state in offers.states if state.site not in offers.summaries]:
+        checks.insert(0, f"no summary has come from {listed(silent, _SHOWN_NAMES)}, so the schema may not fit there")
     _SCHEMAS.write(out, content)
 
     written = json.loads(content)
-    remarks = [*_left_out_lines(written), *_remark_lines("conflict", conflicts), *_remark_lines("check", checks)]
+    remarks = [*_left_out_lines(written), *_remark_lines("conflict", conflicts)]
     if conflicts:
         remarks.append(f"to settle a conflict: {REPAIR}")
+    remarks += _remark_lines("check", checks)
     heading = f"wrote {out} for {listed(offers.summaries, _SHOWN_NAMES)}"
     if written.get("columns") == []:
         _print([f"{heading}, without any covariate", *remarks, f"next: add the columns to {out}"])
@@ -124,12 +127,37 @@ async def schema(
             f"noise hides rare values at {listed(offers.with_budget)}: check the classes (--classes names them), and "
             "add missing categories to the file"
         )
+    step = "next, if the conflicts are harmless" if conflicts else "next"
     if files:
-        start = f'fedbus.simulate(sites={{"NAME": "FILE", ...}}, like="{out.as_posix()}") in Python'
+        lines.append(f'{step}: fedbus.simulate(sites={{"NAME": "FILE", ...}}, like="{out.as_posix()}") in Python')
     else:
-        names = ",".join(sites) if sites else "all"
-        start = f"fedbus run start --name NAME --sites {names} --like {out}{_model_options(dataset)} --start-round"
-    _print([*lines, f"next, if the conflicts are harmless: {start}" if conflicts else f"next: {start}"])
+        lines += _start_lines(step, dataset, out, offers.states, are_all=not sites)
+    _print(lines)
+
+
+def _start_lines(
+    step: str, dataset: DatasetManifest, out: Path, states: Sequence[SiteState], *, are_all: bool
+) -> Iterator[str]:
+    """Yield what the sites' privacy budgets mean for a run, and then the command that starts it."""
+    from fedbus.tools.run_control.budget_advice import suggested_epsilon
+
+    options = _model_options(dataset)
+    sites = [state.site for state in states]
+    if with_budget := [state.site for state in states if state.budget]:
+        names = listed(with_budget, _SHOWN_NAMES)
+        allows_noise = dataset.table is not None and not dataset.table.event
+        if allows_noise and (epsilon := suggested_epsilon(states)):
+            options += f" --row-epsilon {epsilon:g}"
+            yield f"--row-epsilon {epsilon:g} spends up to half of the privacy budget that is left at {names}, for good"
+        elif allows_noise:
+            yield f"little of the privacy budget is free at {names}; the start says what is possible"
+        else:
+            yield f"the privacy budget of {names} allows no model of these data"
+            sites = [site for site in sites if site not in with_budget]
+    if sites:
+        chosen = "all" if are_all and len(sites) == len(states) else ",".join(sites)
+        like = shell_line(["--like", str(out)])
+        yield f"{step}: fedbus run start --name NAME --sites {chosen} {like}{options} --start-round"
 
 
 async def _offers_of_sites(sites: list[str] | None) -> _Offers:
@@ -143,8 +171,7 @@ async def _offers_of_sites(sites: list[str] | None) -> _Offers:
         offering = [state for state in states if state.withheld != "declined"]
         summaries = {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
     _print_withheld(states)
-    silent = [state.site for state in states if state.site not in summaries]
-    return _Offers(summaries, silent, [state.site for state in states if state.budget])
+    return _Offers(summaries, states)
 
 
 def _offers_in(files: Sequence[Path]) -> _Offers:

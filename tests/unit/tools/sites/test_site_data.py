@@ -302,8 +302,10 @@ def test_summaries_are_not_trusted() -> None:
     good = summary_of(site("lyon", patients()))
     huge = re.sub(rb'"sum":[\d.]+', b'"sum":1e300', good)
     summaries = {"lyon": good, "a": b"[" * 9999, "b": huge, "c": good.replace(b"chol", rb"\u001b[2J")}
-    text = " ".join(merged_schema(summaries, "ill")[1])
-    assert text.count("is invalid") == 2
+    checks: list[str] = []
+    _, conflicts = merged_schema(summaries, "ill", check=checks.append)
+    assert sum("is invalid" in check for check in checks) == 2
+    text = " ".join([*checks, *conflicts])
     assert "[2J is missing at lyon" in text
     assert text.isprintable()
     with pytest.raises(PreparationError, match="they have age, chol"):
