@@ -7,8 +7,8 @@ datasets (``prepare``), and polls ``state`` until it can show the ``summary``.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Set
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Set
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -27,6 +27,7 @@ from fedbus.tools.dashboard.data_jobs import SUMMARY_FILE, UNLABELLED_FILE, Data
 from fedbus.tools.dashboard.run_control import MayNotManageError, NewRun
 from fedbus.tools.run_control.run_lookup import is_deleted
 
+_EXPIRY_PAUSE_S = 3_600
 MAX_PARTS = 4 << 20
 """Maximum bytes of a request with parts of files. The dashboard sends about 1 MiB in each, because that is the
 default limit of nginx, which may be the gateway's reverse proxy."""
@@ -58,9 +59,18 @@ class DataControl:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """A lock for each upload in use, because calls of ``DataFolder`` for the same upload must not overlap."""
 
-    def running(self) -> AbstractAsyncContextManager[object]:
-        """Return a context in which the queued preparations are carried out in the background."""
-        return background(self.jobs.run())
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Carry out the queued preparations, and delete expired uploads, until the block ends."""
+        async with background(self.jobs.run()), background(self._expire()):
+            yield
+
+    async def _expire(self) -> None:
+        while self._may_manage_runs:
+            # An upload may be deleted meanwhile, and the folder may not be writable.
+            with suppress(FedbusError, OSError):
+                await self._entries()
+            await asyncio.sleep(_EXPIRY_PAUSE_S)
 
     async def listing(self, _: Request) -> Response:
         """Return the stored data, the limits, and why no files can be stored, if that is so."""

@@ -20,12 +20,15 @@ import pytest_asyncio
 from PIL import Image
 
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.dataset import load_dataset
+from fedbus.tools.dashboard.data_folder import DataFolder
 from fedbus.tools.run_control.deletion.removal import delete_run
 from tests.broker.gateway.conftest import JOIN, Gateway, granted, reading, serving
+from tests.conftest import wait_for
 from tests.unit.data.formats.test_child_process import DEEP_KEY
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
@@ -160,6 +163,13 @@ async def test_a_run_trains_on_uploaded_images(gateway: Gateway, page: httpx2.As
         await delete_run(gateway.bus, name, lambda *_: None)
     (expiry,) = await expiries()
     assert (datetime.fromisoformat(expiry or "") - datetime.now(UTC)).days == 29
+
+
+async def test_an_expired_upload_is_deleted_although_nobody_looks(bus: Bus, tmp_path: Path) -> None:
+    folder = DataFolder(GatewaySettings(data_dir=tmp_path / "data"))
+    entry = folder.update(folder.begin("old.csv", files=1, size=1), used=datetime(2020, 1, 1, tzinfo=UTC))
+    async with serving(bus, tmp_path, data_dir=tmp_path / "data"):
+        await wait_for(lambda: not (tmp_path / "data" / entry.id).exists())
 
 
 async def test_only_administrators_upload_and_no_other_site_does(gateway: Gateway, page: httpx2.AsyncClient) -> None:
