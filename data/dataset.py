@@ -398,13 +398,13 @@ def write_part(directory: Path, number: int, first: int, examples: NDArray[Any])
     return DatasetPart(path=path, first=first, count=len(examples), sha256=hashlib.sha256(content).hexdigest())
 
 
-def write_manifest(path: Path, manifest: DatasetManifest, *, keeps_edits: bool = False) -> None:
-    """Write a manifest atomically: a reader sees the old one or the new one, also after a crash.
+def write_manifest(path: Path, manifest: DatasetManifest) -> None:
+    """Write a manifest atomically. Raise OutputTakenError if the old one has been edited."""
+    DATASETS.write(path, _as_json(manifest))
 
-    Raises OutputTakenError if the old one has been edited, unless the new one `keeps_edits`.
-    """
-    with DATASETS.writing(path, force=keeps_edits) as file:
-        file.write(manifest.model_dump_json(indent=1).encode() + b"\n")
+
+def _as_json(manifest: DatasetManifest) -> bytes:
+    return manifest.model_dump_json(indent=1).encode() + b"\n"
 
 
 def _verify(path: Path, sha256: str) -> None:
@@ -421,6 +421,7 @@ def write_labels(
     *,
     drop_unlabelled: bool = False,
     labeller_score: LabellerScore | None = None,
+    is_edit: bool = False,
 ) -> None:
     """Replace all labels in a dataset's folder. A reader sees the old dataset or the new one, also after a crash.
 
@@ -430,6 +431,7 @@ def write_labels(
         classes: the classes of a dataset that has none yet. Other datasets keep theirs.
         drop_unlabelled: remove the examples without a label.
         labeller_score: how a labeller does against the new labels, if these are the true classes.
+        is_edit: a person has chosen the labels, so a further preparation must not replace them.
 
     Raises:
         DatasetError: a label is not one of the dataset's classes.
@@ -457,6 +459,7 @@ def write_labels(
         "labeller_score": labeller_score,
     }
     labelled = DatasetManifest.model_validate({**dict(before), **changed})
-    write_manifest(dataset.directory / MANIFEST_NAME, labelled, keeps_edits=True)
+    write = DATASETS.edit if is_edit else DATASETS.update
+    write(dataset.directory / MANIFEST_NAME, _as_json(labelled))
     for part in set(before.parts) - set(parts):
         (dataset.directory / part.path).unlink()

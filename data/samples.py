@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import io
 import platform
 import sys
 import sysconfig
@@ -12,6 +13,7 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
+from fedbus.bus.process.outputs import Output
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import SourceMissingError
 from fedbus.data.examples import Examples, with_classes
@@ -79,15 +81,18 @@ def python_text(library: Path | None = None) -> Sample:
 def write_images(out: Path) -> list[Path]:
     """Write the Fashion-MNIST images that come with fedbus as PNG files, in one folder per class.
 
-    Return two folders: the images for users, and the held-out ones.
+    Return two folders: the images for users, and the held-out ones. Raise OutputTakenError if another file has
+    the name of an image.
     """
     folders = [out / "users", out / "held_out"]
+    files = {}
     for folder, source in zip(folders, (USERS, HELD_OUT), strict=True):
         dataset = load_dataset(source)
         for entry, image in zip(dataset.manifest.entries, dataset.images, strict=True):
-            class_folder = folder / str(entry.label)
-            class_folder.mkdir(parents=True, exist_ok=True)
-            Image.fromarray(image[:, :, 0]).save(class_folder / f"{entry.id}.png")
+            png = io.BytesIO()
+            Image.fromarray(image[:, :, 0]).save(png, "PNG")
+            files[folder / str(entry.label) / f"{entry.id}.png"] = png.getvalue()
+    Output("sample").create(files)
     return folders
 
 

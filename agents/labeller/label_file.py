@@ -13,8 +13,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.label_file import LabelFile
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import Output, OutputTakenError
+from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
 
@@ -64,11 +63,8 @@ def write_label_file(file: LabelFile, path: Path) -> None:
 
 
 def update_label_file(file: LabelFile, path: Path) -> None:
-    """Write a file back that was read from ``path``. If it was changed in an editor, it still counts as edited."""
-    try:
-        write_label_file(file, path)
-    except OutputTakenError:
-        write_atomically(path, _content(file))
+    """Write a file back that was read from ``path``, with any changes that were made in an editor."""
+    LABEL_FILES.update(path, _content(file))
 
 
 def _content(file: LabelFile) -> bytes:

@@ -92,6 +92,13 @@ def write_manifest(directory: Path, manifest: ArtifactManifest) -> None:
     (directory / MANIFEST_NAME).write_text(manifest.model_dump_json(indent=1) + "\n", encoding="utf-8")
 
 
+def check_artifact_outputs(directory: Path) -> None:
+    """Raise OutputTakenError for a foreign or an edited file now, and not only after a build of several minutes."""
+    if directory.is_dir():
+        with _locked(directory):
+            _built_files(directory)
+
+
 @contextmanager
 def staging(directory: Path) -> Iterator[Path]:
     """Yield a temporary folder. Its files replace those of the target when the block ends without an error.
@@ -116,9 +123,7 @@ def staging(directory: Path) -> Iterator[Path]:
             raise ExportError(
                 f"{directory} contains a dataset, which the artifacts would replace", hint="name another folder"
             )
-    with _locked(directory):
-        # Refuse foreign files now, and not only after a build of several minutes.
-        _built_files(directory)
+    check_artifact_outputs(directory)
     staged = Path(tempfile.mkdtemp(prefix=".build-", dir=directory))
     try:
         yield staged

@@ -20,7 +20,7 @@ from typing import IO, NamedTuple
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.digests import cached_sha256_of, sha256_of
-from fedbus.bus.process.files import new_file, temporary_beside
+from fedbus.bus.process.files import new_file, temporary_beside, write_atomically
 from fedbus.bus.process.systems import locked_file, when_free
 
 RECEIPT = ".fedbus-outputs"
@@ -114,7 +114,7 @@ class Output:
         Args:
             durable: sync it to the disk, so that this also holds after a power failure.
             mode: its permissions, before the umask applies.
-            force: replace any file, because the user has asked for that, or the new content includes the edits.
+            force: replace any file, because the user has asked for that.
         """
         if _is_stream(path):
             with path.open("wb") as stream:
@@ -155,6 +155,27 @@ class Output:
             if is_new:
                 with contextlib.suppress(OSError):
                     folder.rmdir()
+
+    def create(self, contents: Mapping[Path, bytes]) -> None:
+        """Write those of these files that are missing. Their content is always the same, so they need no receipt."""
+        missing = [path for path, content in contents.items() if not _has_content(path, content)]
+        self.check(*missing)
+        for path in missing:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            write_atomically(path, contents[path], durable=False)
+
+    def update(self, path: Path, content: bytes) -> None:
+        """Write back a file that was read and changed. If a person has edited it, it still counts as edited."""
+        if self._problem(path):
+            write_atomically(path, content)
+        else:
+            self.write(path, content)
+
+    def edit(self, path: Path, content: bytes) -> None:
+        """Change a file on a person's behalf. It counts as edited then, so its command no longer replaces it."""
+        if not self._problem(path):
+            self.adopt(path)
+        write_atomically(path, content)
 
     def remove(self, *paths: Path) -> None:
         """Delete these files, if they exist."""
@@ -239,6 +260,10 @@ def _is_stream(path: Path) -> bool:
 
 def _behind_link(path: Path) -> Path:
     return path.resolve() if path.is_symlink() else path
+
+
+def _has_content(path: Path, content: bytes) -> bool:
+    return path.is_file() and path.read_bytes() == content
 
 
 def _digest_of(path: Path) -> str:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Any, get_args, get_type_hints
 import typer
 
 from fedbus.agents.runtime.machine import cache_folder
+from fedbus.artifacts.building.folder import check_artifact_outputs
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.artifacts.manifest import load_manifest
@@ -115,6 +116,7 @@ def build(
         raise typer.BadParameter("a suggested model has the labels of --data", param_hint="'--labels'")
     if model is not None and train is None:
         raise typer.BadParameter("say which parameters to train, such as full or head", param_hint="'--train'")
+    check_artifact_outputs(directory)
     try:
         from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.sources.suggested_models import suggest_model

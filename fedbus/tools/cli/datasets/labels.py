@@ -270,7 +270,7 @@ def apply(
         raise NothingLabelledError(f"{file} has no labels", hint=f"see fedbus data labels review {file}")
     found = raw_labels_of([entry.id for entry in opened.manifest.entries], labels.matched)
     classes_by_id = {id_: name for id_, name in found.items() if name is not None}
-    write_labels(opened, classes_by_id, labels.classes)
+    write_labels(opened, classes_by_id, labels.classes, is_edit=True)
     typer.echo(f"{dataset}: {len(classes_by_id)} of {len(found)} images labelled")
 
 

@@ -130,7 +130,10 @@ def _check_working_files(out: Path) -> None:
     """Raise OutputTakenError if the state or the logs, which a demo deletes, would include a foreign file."""
     state = out / STATE_FOLDER
     own = []
-    if _unfinished_demo(out):
+    if earlier := _unfinished_demo(out):
+        if earlier.process != os.getpid() and earlier.is_running():
+            message = f"{out} is in use by the demo {earlier.run}, process {earlier.process}"
+            raise OutputTakenError(message, hint="wait for it, or choose another --out")
         # Its logs are not in the receipt yet.
         own = [state / _COMMAND, *files_of_system(state)]
     else:

@@ -82,7 +82,7 @@ def fork(
             raise typer.BadParameter("--live excludes the options of simulations, such as --out")
         asyncio.run(_start_live(run, fork_name, choice, settings))
         return
-    outputs = Outputs.checked(out, recording, include)
+    outputs = Outputs.checked(out, recording, include, source=run)
     with temporary_folder("fork") as folder:
         file, copies = asyncio.run(_copied(run, choice, settings, folder))
         simulate_and_write(fork_name, file, SimulationOptions(workers, devices), copies, outputs)

@@ -41,7 +41,7 @@ from fedbus.tools.cli.shared.from_options import FromRound, FromRun, round_to_st
 from fedbus.tools.cli.shared.options import with_settings
 from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.cli.shared.run_options import ConfigFile, RunName, prepare_in_terminal, print_notices, request_of
-from fedbus.tools.cli.shared.run_source import opened_run
+from fedbus.tools.cli.shared.run_source import opened_run, recording_path
 from fedbus.tools.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.tools.run_control.from_run import check_on_server
 from fedbus.tools.run_control.resolving import PreparedRun
@@ -113,7 +113,7 @@ def simulate_command(
 
     The model is the same as that of a live run with the same settings. Exit with 0 if the run completed.
     """
-    outputs = Outputs.checked(out, recording, include)
+    outputs = Outputs.checked(out, recording, include, source=from_run)
     # Refuse a wrong device before the slow work. For a cluster, only its name is checked, because the workers open it.
     # Both functions get ``devices`` to notice if the two options were confused.
     if cluster:
@@ -149,11 +149,11 @@ class Outputs:
     include: RecordedObjects
 
     @classmethod
-    def checked(cls, out: Path | None, recording: Path | None, include: str) -> Outputs:
-        """Return the outputs, after a check that they can be written.
+    def checked(cls, out: Path | None, recording: Path | None, include: str, *, source: str | None) -> Outputs:
+        """Return the outputs, after a check that they can be written. ``source`` is the run that this one continues.
 
         Raises:
-            typer.BadParameter: ``include`` has another value, or nothing is recorded.
+            typer.BadParameter: ``include`` has another value, nothing is recorded, or ``source`` would be replaced.
             FedbusError: a foreign or an edited file is in the way.
         """
         if include not in get_args(RecordedObjects):
@@ -165,6 +165,10 @@ class Outputs:
             RECORDINGS.check(recording)
         if out is not None:
             check_run_outputs(out)
+        written = [path.resolve() for path in (recording, out and out / RECORDING) if path]
+        read = recording_path(source) if source else None
+        if read and read.resolve() in written:
+            raise typer.BadParameter(f"the results would replace {read}, from which this run starts; write elsewhere")
         return cls(out, recording, cast(RecordedObjects, include))
 
 

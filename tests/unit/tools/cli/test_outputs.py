@@ -120,6 +120,41 @@ def test_a_broker_refuses_a_store_with_another_programs_settings(tmp_path: Path,
     assert (tmp_path / name).read_bytes() == MINE
 
 
+def test_sample_pictures_are_completed_but_replace_nothing(tmp_path: Path) -> None:
+    command = ["data", "sample", "pictures", "-o", str(tmp_path)]
+    assert CliRunner().invoke(app, command).exit_code == 0
+    missing, edited, *_ = sorted(tmp_path.rglob("*.png"))
+    missing.unlink()
+    assert CliRunner().invoke(app, command).exit_code == 0
+    assert missing.exists()
+    edited.write_bytes(MINE)
+    assert str(edited) in str(CliRunner().invoke(app, command).exception)
+    assert edited.read_bytes() == MINE
+
+
+def test_a_preparation_does_not_undo_the_labels_that_were_applied(inputs: Path, tmp_path: Path) -> None:
+    def exit_code(command: str) -> int:
+        return CliRunner().invoke(app, command.split()).exit_code
+
+    prepare = f"data prepare {inputs}/pictures -o {tmp_path}/data"
+    assert exit_code(prepare) == 0
+    (tmp_path / "answers.json").write_text(json.dumps({load_dataset(tmp_path / "data").manifest.entries[0].id: "coat"}))
+    match = f"data labels match {tmp_path}/answers.json --classes {inputs}/classes.txt -o {tmp_path}/labels.json"
+    assert exit_code(match) == 0
+    for _ in range(2):
+        assert exit_code(f"data labels apply {tmp_path}/labels.json {tmp_path}/data") == 0
+        assert exit_code(prepare) == 1
+    assert [entry.label for entry in load_dataset(tmp_path / "data").manifest.entries] == ["coat"]
+
+
+@pytest.mark.parametrize("command", ["fork {0} --at 1 -o {0}", "simulate --from {0} --record {0}/recording.jsonl.gz"])
+def test_a_run_does_not_replace_the_recording_from_which_it_starts(inputs: Path, command: str) -> None:
+    before = content_of(inputs / "run")
+    result = CliRunner().invoke(app, command.format(inputs / "run").split())
+    assert (result.exit_code, "replace" in result.output) == (2, True)
+    assert content_of(inputs / "run") == before
+
+
 def test_a_login_that_the_operator_completed_is_kept(tmp_path: Path) -> None:
     mine = "NATS_USER=gateway\nNATS_PASSWORD=x\nFEDBUS_GATEWAY_PORT=80\n"
     (tmp_path / "gateway.env").write_text(mine)

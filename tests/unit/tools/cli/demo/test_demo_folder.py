@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import os
 from pathlib import Path
 
 import pytest
@@ -54,6 +56,15 @@ def test_a_foreign_file_stops_a_demo_before_it_changes_anything(tmp_path: Path, 
         pytest.fail("the demo has begun")
     assert sorted(tmp_path.rglob("*")) == before
     assert content_of(tmp_path) == {name: b"mine"}
+
+
+def test_a_demo_leaves_the_folder_of_one_that_is_running(tmp_path: Path) -> None:
+    command = tmp_path / STATE_FOLDER / "command.json"
+    command.parent.mkdir()
+    command.write_text(json.dumps({"run": "first", "options": {}, "process": os.getppid()}))
+    with pytest.raises(OutputTakenError, match="in use by the demo first"), demo_folder(tmp_path, {}):
+        pytest.fail("the demo has begun")
+    assert command.exists()
 
 
 def test_a_file_that_was_added_to_the_state_of_a_demo_stays(tmp_path: Path) -> None:
