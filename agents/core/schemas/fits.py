@@ -120,7 +120,7 @@ PLAN_ADVICE: dict[RemarkKind, str] = {
     "small_cells": "for fewer small cells, merge levels, leave the variable out, or give a curve a larger 'every'",
     "rare_words": "a plan cannot merge a site's rare words without its approval, but the site can, with --map",
     "close_subsets": "give close analyses the same rows, for example with !is.na(COLUMN) in the plan's 'where'",
-    "earlier_subsets": "a shared minimum does not cover earlier studies, so put related analyses into one plan",
+    "earlier_subsets": "put related analyses into one plan, because a site compares each plan with its earlier ones",
     "missing_column": "a site renames a column with --map, and releases one that looks like an id with --allow. "
     "In a rehearsal, rename it in the files",
     "unfit": "the site's log names the invalid values. Add them to their column's 'categories', 'range' or "

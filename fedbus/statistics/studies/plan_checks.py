@@ -76,6 +76,18 @@ def variables_of(entry: Entry) -> list[PlanVariable]:
     return [variable for variable in variables if variable]
 
 
+def analysed_in(entry: Entry) -> list[PlanVariable]:
+    """Return the variables of an entry without its criteria."""
+    return variables_of(entry)[len(entry.where) :]
+
+
+def columns_analysed(plan: StudyPlan, criteria: Sequence[PlanVariable]) -> list[str]:
+    """Return the columns of some criteria that the plan also analyses."""
+    analysed = columns_of(*(variable.expression for entry in plan.entries for variable in analysed_in(entry)))
+    named = columns_of(*(criterion.expression for criterion in criteria))
+    return [name for name in named if name in analysed]
+
+
 def columns_used(entry: Entry, plan: StudyPlan) -> list[str]:
     """Return the names of all columns on which an entry depends, each once."""
     names = columns_of(*(variable.expression for variable in (*plan.where, *variables_of(entry))))

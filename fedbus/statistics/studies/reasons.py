@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from fedbus.agents.core.schemas.fits import (
     BEYOND_APPROVAL,
+    BEYOND_TOTAL,
     MAX_SUMS,
     OBSTACLES,
     PLAN_ADVICE,
@@ -24,7 +25,7 @@ from fedbus.statistics.studies.limits import MAX_STUDY_ROUNDS
 from fedbus.statistics.studies.model import Cause
 from fedbus.statistics.studies.plan_checks import variables_of
 from fedbus.statistics.studies.registry import AnyAnalysis
-from fedbus.statistics.studies.singled_out import is_smooth
+from fedbus.statistics.studies.singled_out import may_hide_split
 
 SHOWN_SITES = 8
 _OF_STUDY = {
@@ -99,7 +100,7 @@ def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iter
     yield from (remark.answer(in_plan=True) for remark in remarks if remark.question)
     kinds = dict.fromkeys(remark.kind for remark in remarks if not remark.question)
     if kinds.keys() & (OBSTACLES.keys() - BEYOND_APPROVAL):
-        yield _with_small_cells(run)
+        yield _with_small_cells(run, may_share=BEYOND_TOTAL.isdisjoint(kinds))
     for kind in kinds:
         if kind == "small_cells":
             yield from (_on_small_cell(remark.column, analysis) for remark in remarks if remark.kind == kind)
@@ -125,8 +126,8 @@ def _on_small_cell(subject: str, analysis: AnyAnalysis) -> str:
     if any(criterion.text == subject for criterion in analysis.criteria):
         return "A criterion, and each condition in it, must keep and exclude enough: leave it out, or move its limit."
     numbers = (variable for variable in variables_of(analysis.entry) if not variable.levels)
-    if any(number.text == subject and not is_smooth(number.expression) for number in numbers):
-        return "Each condition or limit inside a number needs enough on both sides: move it, or use the plain column."
+    if any(number.text == subject and may_hide_split(number) for number in numbers):
+        return "A computed number must not set a few rows apart: move its limits, or use the plain column."
     return _advice("small_cells")
 
 
@@ -135,7 +136,7 @@ def _advice(kind: RemarkKind) -> str:
     return f"{advice[0].upper()}{advice[1:]}."
 
 
-def _with_small_cells(run: Circumstances) -> str:
+def _with_small_cells(run: Circumstances, *, may_share: bool = True) -> str:
     """Return the ways to the same analysis despite small cells."""
     if run.is_rehearsal:
         approve = "pass approve_small_cells=True"
@@ -143,6 +144,6 @@ def _with_small_cells(run: Circumstances) -> str:
     else:
         approve = "start the study again, and have these sites run fedbus site approve NAME --small-cells"
         share = f"they join with --share-min-count, and you add --masked --helper NAME --share-min-count {run.minimum}"
-    if run.config.users < FEWEST_MASKED_SITES or run.config.share_min_count:
+    if not may_share or run.config.users < FEWEST_MASKED_SITES or run.config.share_min_count:
         return f"To allow small cells, {approve}."
     return f"To allow small cells, {approve}. To apply the minimum to the total instead, {share}."

@@ -16,7 +16,6 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.small_cells import are_small
-from fedbus.data.person_counts import EACH_ROW
 from fedbus.data.wording import quoted
 from fedbus.statistics.studies.analysis import Analysis, Part
 from fedbus.statistics.studies.conditions import Branches, Operand, Piece, Place, Side, Splitter, are_different, varies
@@ -44,15 +43,13 @@ from fedbus.statistics.studies.plan import (
     PlanVariable,
     ValidationEntry,
 )
-from fedbus.statistics.studies.plan_checks import variables_of
+from fedbus.statistics.studies.plan_checks import analysed_in, columns_analysed
 from fedbus.statistics.studies.refusals import Refusal
-from fedbus.statistics.studies.standing_out import differing, standing_out
+from fedbus.statistics.studies.standing_out import Apart, differing, standing_out
 
 WITH_OTHER_CRITERIA = "and the other criteria leave out"
 _LINEAR = ("+", "-", "*", "/")
 _SMOOTH = ("^", "log", "log2", "log10", "log1p", "exp", "sqrt")
-_SAMPLED_ROWS = 2_000
-"""So many rows show that two numbers are unrelated."""
 _CACHED_PLANS = 4
 
 
@@ -68,6 +65,17 @@ class SingledOut(NamedTuple):
     cell: str
     persons: int
     other: Expression | None = None
+    dominate: bool = False
+
+
+class Branch(NamedTuple):
+    """The rows of one ``cell`` on one side of a split in a number. The ``undecided`` ones could be on either side."""
+
+    variable: PlanVariable
+    cell: str
+    phrase: str
+    rows: Mask
+    undecided: Mask
 
 
 class Computed(NamedTuple):
@@ -106,36 +114,37 @@ class Inspection:
     def counts(self) -> Iterator[SingledOut]:
         """Yield the counts that concern only this analysis."""
         yield from self._of_criteria()
-        for computed in self.computed(_may_hide_split):
+        for computed in self.computed(may_hide_split):
             yield from self._of_variable(computed)
 
     def _of_variable(self, computed: Computed) -> Iterator[SingledOut]:
         whole = computed.variable.expression
-        summed_columns = []
+        plain_parts = []
         for piece in self._pieces(computed):
             # The analysis counts the two levels of a condition itself.
             if isinstance(piece, Side) and not (piece.node is whole and is_condition(whole)):
                 yield from _in_cells(computed, piece.node, piece.words, partial(self._on_side, piece))
             if isinstance(piece, Operand) and piece.is_combined:
                 yield from _in_cells(computed, piece.node, "has an unusual value in", partial(self._unusual, piece))
-            if isinstance(piece, Operand) and isinstance(piece.node, ColumnValue):
-                summed_columns.append(piece.node)
+            if isinstance(piece, Operand) and _is_plain(piece.node):
+                plain_parts.append(piece.node)
         if any(isinstance(node, Missing) for node in nodes_of(whole)):
             yield SingledOut(computed.variable, whole, "drops the value of", "", self._dropped(computed))
-        for column in () if is_smooth(whole) else dict.fromkeys(summed_columns):
-            yield from _compared(computed, column, self._frame, np.isfinite(self._frame.columns[column.name]))
+        for part in dict.fromkeys(plain_parts):
+            yield from _compared(computed, part, self._frame, np.isfinite(values_of(part, self._frame)))
 
-    def branches(self) -> Iterator[tuple[str, str, Mask]]:
-        """Yield the sets of rows that the branches of numbers sum: a key of ``Part.subsets``, a phrase and a mask."""
+    def branches(self) -> Iterator[Branch]:
+        """Yield the sets of rows that the branches of numbers sum."""
         numbers = count(1)
-        for computed in self.computed(lambda variable: not (variable.levels or is_smooth(variable.expression))):
+        for computed in self.computed(lambda variable: not (variable.levels or _is_smooth(variable.expression))):
             subsets = self._part.subsets()
             for piece in (piece for piece in self._pieces(computed) if isinstance(piece, Branches)):
                 for side in (piece.holds, ~piece.holds):
                     name = f"branch {next(numbers)}, of {quoted(computed.variable.text)}"
                     for cell in (cell for cell in computed.cells if cell in subsets):
                         rows = _rows_of_branch(piece, side, computed.cells[cell])
-                        yield cell, f"{name}, {cell}" if cell else name, rows
+                        undecided = computed.cells[cell] & piece.reached & ~piece.decides
+                        yield Branch(computed.variable, cell, f"{name}, {cell}" if cell else name, rows, undecided)
 
     def _pieces(self, computed: Computed) -> Iterator[Piece]:
         variable = computed.variable
@@ -144,13 +153,13 @@ class Inspection:
         place = Place(everywhere, partial(are_different, computed.values), is_summed)
         return self._splitter.pieces(variable.expression, place)
 
-    def _on_side(self, side: Side, cell: Mask) -> int:
+    def _on_side(self, side: Side, cell: Mask) -> Apart:
         rows = side.rows & cell
-        return self._frame.persons.count(rows) if (rows & side.decides).any() else 0
+        return Apart(self._frame.persons.count(rows) if (rows & side.decides).any() else 0)
 
-    def _unusual(self, operand: Operand, cell: Mask) -> int:
+    def _unusual(self, operand: Operand, cell: Mask) -> Apart:
         rows = cell & operand.reached & np.isfinite(operand.values)
-        return standing_out(operand.values[rows], self._frame.persons[rows])
+        return Apart(standing_out(operand.values[rows], self._frame.persons[rows]))
 
     def _dropped(self, computed: Computed) -> int:
         """Count the persons who have all columns of a variable, and whose value it makes missing all the same."""
@@ -177,17 +186,14 @@ class Inspection:
         is_selected = passes.all(axis=0)
         offered = self._have_values(_needed(self._analysis.entry))
         # Leaving out missing values is what each model does. A criterion may give other analyses that model's rows.
-        entries = self._analysis.plan.entries
-        for name in _columns_in(*criteria):
-            lacks_value = ~is_selected & np.isnan(self._frame.columns[name])
-            if lacks_value.any() and any(name in _columns_in(*_analysed(entry)) for entry in entries):
-                offered &= ~lacks_value
+        for name in columns_analysed(self._analysis.plan, criteria):
+            offered &= is_selected | ~np.isnan(self._frame.columns[name])
         for index, criterion in enumerate(criteria):
             reached = offered & passes[:index].all(axis=0)
             changes = partial(_changes_selection, passes[index], np.asarray(passes[index + 1 :].all(axis=0)))
             for side in self._splitter.pieces(criterion.expression, Place(reached, changes, is_test=True)):
                 assert isinstance(side, Side)
-                yield SingledOut(criterion, side.node, side.words, "", self._on_side(side, reached))
+                yield SingledOut(criterion, side.node, side.words, "", self._on_side(side, reached).persons)
         left_out = self._frame.persons.count(offered & ~is_selected)
         yield SingledOut(criteria[-1], criteria[-1].expression, WITH_OTHER_CRITERIA, "", left_out)
 
@@ -260,28 +266,26 @@ def inspections_of(
 
 
 def _in_cells(
-    computed: Computed, node: Expression, words: str, persons_in: Callable[[Mask], int], other: Expression | None = None
+    computed: Computed, node: Expression, words: str, apart_in: Callable[[Mask], Apart], other: Expression | None = None
 ) -> Iterator[SingledOut]:
     # Several cells of a regression are often the same array.
-    by_array: dict[int, int] = {}
+    by_array: dict[int, Apart] = {}
     for cell, rows in computed.cells.items():
         if id(rows) not in by_array:
-            by_array[id(rows)] = persons_in(rows)
-        yield SingledOut(computed.variable, node, words, cell, by_array[id(rows)], other)
+            by_array[id(rows)] = apart_in(rows)
+        apart = by_array[id(rows)]
+        yield SingledOut(computed.variable, node, words, cell, apart.persons, other, apart.dominate)
 
 
 def _compared(computed: Computed, other: Expression, frame: Frame, has_other: Mask) -> Iterator[SingledOut]:
     others = values_of(other, frame) if has_other.any() else None
 
-    def apart(cell: Mask) -> int:
+    def apart(cell: Mask) -> Apart:
         # The sums over different rows are compared as sets.
         if others is None or (cell & ~has_other).any():
-            return frame.persons.count(cell)
+            return Apart(frame.persons.count(cell))
         rows = np.flatnonzero(cell)
-        sample = rows[:: 1 + len(rows) // _SAMPLED_ROWS]
         with np.errstate(all="ignore"):
-            if len(sample) < len(rows) and differing(computed.values[sample], others[sample], EACH_ROW) == len(sample):
-                return frame.persons.count(rows)
             return differing(computed.values[rows], others[rows], frame.persons[rows])
 
     return _in_cells(computed, computed.variable.expression, "follows from {} except for", apart, other)
@@ -300,11 +304,6 @@ def _changes_selection(passes: Mask, passes_later: Mask, values: Floats) -> Mask
     return np.asarray(passes_later & (are_true(values) != passes))
 
 
-def _analysed(entry: Entry) -> list[PlanVariable]:
-    """Return the variables of an entry without its criteria."""
-    return variables_of(entry)[len(entry.where) :]
-
-
 def _grouping(entry: Entry) -> PlanVariable | None:
     return entry.by if isinstance(entry, BaselineEntry | CurvesEntry) else None
 
@@ -313,11 +312,11 @@ def _needed(entry: Entry) -> list[PlanVariable]:
     """Return the variables without which an analysis leaves a row out."""
     if isinstance(entry, BaselineEntry):
         return [entry.by] if entry.by else []
-    return _analysed(entry)
+    return analysed_in(entry)
 
 
 def _computed_variables(entry: Entry) -> Iterator[PlanVariable]:
-    variables = _analysed(entry)
+    variables = analysed_in(entry)
     if isinstance(entry, ValidationEntry | CalibrationEntry):
         # The summands of a given predictor take the place of a model's columns.
         predictor = entry.regression.terms[0].variables[0]
@@ -337,11 +336,7 @@ def _summands(predictor: Expression) -> Iterator[Expression]:
                 yield summand
 
 
-def _columns_in(*variables: PlanVariable) -> set[str]:
-    return {*columns_of(*(variable.expression for variable in variables))}
-
-
-def _may_hide_split(variable: PlanVariable) -> bool:
+def may_hide_split(variable: PlanVariable) -> bool:
     """Return whether it is more than the levels of a column, or a smooth function of one."""
     expression = variable.expression
     if isinstance(expression, Bands | Groups):
@@ -351,7 +346,13 @@ def _may_hide_split(variable: PlanVariable) -> bool:
 
 def _is_of_one_column(expression: Expression) -> bool:
     """Return whether it is a smooth function of one column, such as log(dose)."""
-    return is_smooth(expression) and sum(isinstance(node, ColumnValue) for node in nodes_of(expression)) == 1
+    return _is_smooth(expression) and sum(isinstance(node, ColumnValue) for node in nodes_of(expression)) == 1
+
+
+def _is_plain(part: Expression) -> bool:
+    """Return whether it is a column, or bends one as log(dose) does. Any other study may have summed these."""
+    is_bent = isinstance(part, Call) and part.function in _SMOOTH
+    return isinstance(part, ColumnValue) or (is_bent and _is_of_one_column(part))
 
 
 def _may_be_close(first: Expression, second: Expression) -> bool:
@@ -359,7 +360,7 @@ def _may_be_close(first: Expression, second: Expression) -> bool:
     return share_column and first != second and not (_is_of_one_column(first) and _is_of_one_column(second))
 
 
-def is_smooth(expression: Expression) -> bool:
+def _is_smooth(expression: Expression) -> bool:
     """Return whether it treats all values of its columns alike. Two functions can make a bend, as in sqrt(x^2)."""
     parts = filter(varies, nodes_of(expression))
     functions = [part.function if isinstance(part, Call) else part.node for part in parts]

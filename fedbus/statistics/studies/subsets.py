@@ -31,11 +31,22 @@ _CACHED_PLANS = 4
 
 
 class Subset(NamedTuple):
-    """The index of an analysis, a key of its ``Part.subsets``, and the ``folded`` names of the summed columns."""
+    """The index of an analysis, a phrase for one of its sets, and the ``folded`` names of the summed columns.
+
+    ``number`` is the text of the variable of which the set is a branch, if any.
+    """
 
     analysis: int
     phrase: str
     columns: frozenset[str]
+    number: str = ""
+
+
+class Rows(NamedTuple):
+    """The rows of a set. Its sums would be the same with or without the ``undecided`` ones, as at the knot of pmin."""
+
+    mask: Mask
+    undecided: Mask
 
 
 class ClosePair(NamedTuple):
@@ -46,14 +57,20 @@ class ClosePair(NamedTuple):
     persons: int
 
 
+def number_behind(own: Subset, other: Subset) -> str:
+    """Return the text of a number in the analysis of ``own`` whose branch is one of two close sets, if there is one."""
+    return own.number or (other.number if other.analysis == own.analysis else "")
+
+
 class SiteSubsets:
     """Sets of one site's rows, with a bit for each row."""
 
-    def __init__(self, masks: Mapping[Subset, Mask], minimum: int, persons: Persons) -> None:
+    def __init__(self, masks: Mapping[Subset, Rows], minimum: int, persons: Persons) -> None:
         self._subsets = [*masks]
         self._owners = np.array([subset.analysis for subset in masks], int)
-        self._bits = np.array([np.packbits(mask) for mask in masks.values()])
-        self._sizes = np.array([np.count_nonzero(mask) for mask in masks.values()])
+        self._bits = np.array([np.packbits(rows.mask) for rows in masks.values()])
+        self._undecided = np.array([np.packbits(rows.undecided) for rows in masks.values()])
+        self._sizes = np.array([np.count_nonzero(rows.mask) for rows in masks.values()])
         self._minimum = minimum
         self._persons = persons
         self._enough_rows = rows_beyond(minimum, persons)
@@ -65,7 +82,8 @@ class SiteSubsets:
         columns = self._subsets[position].columns
         related = [other for other in near_in_size if not columns.isdisjoint(self._subsets[other].columns)]
         differing = self._bits[related] ^ self._bits[position]
-        counts = np.bitwise_count(differing).sum(axis=1)
+        decided = differing & ~(self._undecided[related] | self._undecided[position])
+        counts = np.where(decided.any(axis=1), np.bitwise_count(differing).sum(axis=1), 0)
         if self._persons.recur:
             for index in np.flatnonzero(are_close(counts, self._enough_rows)):
                 counts[index] = self._persons.count(np.flatnonzero(np.unpackbits(differing[index])))
@@ -107,7 +125,7 @@ class SharedSubsets:
             return np.zeros(0)
         masks = masks_of(self._analyses, parts, with_branches=self._plan.shares_conditions)
         persons = next((part.frame.persons for part in parts if part), EACH_ROW)
-        empty = np.zeros(rows, bool)
+        empty = Rows(np.zeros(rows, bool), np.zeros(rows, bool))
         own = SiteSubsets({subset: masks.get(subset, empty) for subset in self._subsets}, minimum, persons)
         differences = np.array([*map(own.differences, range(len(self._subsets)))])
         is_refused = np.array([parts[subset.analysis] is None for subset in self._subsets])
@@ -127,8 +145,13 @@ class SharedSubsets:
         for (later, earlier), pair in sorted(by_analyses.items()):
             if {later, earlier} <= remaining:
                 remaining.remove(later)
-                refusals[later] = Refusal(kind="close_subsets", subject=" and ".join(map(self._name, pair)))
+                refusals[later] = self._refusal(*pair)
         return refusals
+
+    def _refusal(self, own: Subset, other: Subset) -> Refusal:
+        if number := number_behind(own, other):
+            return Refusal(kind="small_total", subject=number)
+        return Refusal(kind="close_subsets", subject=f"{self._name(own)} and {self._name(other)}")
 
     def _name(self, subset: Subset) -> str:
         name = self._plan.entries[subset.analysis].name
@@ -143,19 +166,22 @@ def shared_subsets(analyses: tuple[Analysis[Any, Any], ...]) -> SharedSubsets:
 
 def masks_of(
     analyses: Sequence[Analysis[Any, Any]], parts: Sequence[Part[Any] | None], *, with_branches: bool
-) -> dict[Subset, Mask]:
+) -> dict[Subset, Rows]:
     """Return the sets of a site's parts. A number such as ifelse(age > 75, load, 0) has a set for each branch."""
     masks = {}
     for index, part in enumerate(parts):
         if part is None:
             continue
         of_entry = _folded_columns(variables_of(analyses[index].entry))
-        sets = [(phrase, phrase, mask) for phrase, mask in part.subsets().items()]
-        if with_branches:
-            sets += Inspection(analyses[index], part).branches()
-        for cell, phrase, mask in sets:
-            variables = part.summed_over(cell)
-            masks[Subset(index, phrase, of_entry if variables is None else _folded_columns(variables))] = mask
+        no_rows = np.zeros(part.frame.rows, bool)
+        columns = {}
+        for phrase, mask in part.subsets().items():
+            variables = part.summed_over(phrase)
+            columns[phrase] = of_entry if variables is None else _folded_columns(variables)
+            masks[Subset(index, phrase, columns[phrase])] = Rows(mask, no_rows)
+        for branch in Inspection(analyses[index], part).branches() if with_branches else ():
+            subset = Subset(index, branch.phrase, columns[branch.cell], branch.variable.text)
+            masks[subset] = Rows(branch.rows, branch.undecided)
     return masks
 
 

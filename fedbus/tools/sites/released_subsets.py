@@ -51,12 +51,14 @@ class AskedRows(NamedTuple):
         question: a digest that is equal only for the same sums.
         columns: the ``folded`` names of the summed columns, which have no blanks.
         unmasked_question: the same question without masks. After its answer, a masked one tells nothing new.
+        undecided: the rows with or without which the sums would be the same.
     """
 
     question: str
     columns: frozenset[str]
     mask: NDArray[np.bool]
     unmasked_question: str | None = None
+    undecided: NDArray[np.bool] | bool = False
 
 
 class AskedNumber(NamedTuple):
@@ -77,7 +79,7 @@ class EarlierSet(NamedTuple):
 class _Study(NamedTuple):
     """One file. ``hashes`` are sorted, and ``bits`` and ``digests`` are in their order.
 
-    The fields from ``questions`` to ``bits`` describe each set, and the later ones each number.
+    The fields from ``questions`` to ``undecided`` describe each set, and the later ones each number.
     """
 
     run: NDArray[np.str_]
@@ -88,6 +90,7 @@ class _Study(NamedTuple):
     summed: NDArray[np.str_]
     sizes: NDArray[np.int64]
     bits: NDArray[np.uint8]
+    undecided: NDArray[np.uint8] = np.array([], np.uint8)
     number_questions: NDArray[np.str_] = np.array([], str)
     number_columns: NDArray[np.str_] = np.array([], str)
     digests: NDArray[np.uint16] = np.array([], np.uint16)
@@ -101,6 +104,10 @@ class _Study(NamedTuple):
         positions = np.empty_like(found)
         positions[order] = np.where(found < self.hashes.searchsorted(ordered, "right"), found, -1)
         return positions
+
+    def marks(self, bits: NDArray[np.uint8], positions: NDArray[np.intp]) -> NDArray[np.bool]:
+        """Return which present rows have a bit. Those that the study lacks have none."""
+        return np.asarray(np.unpackbits(bits, count=len(self.hashes) + 1)[positions] > 0)
 
     def hashes_of(self, position: int) -> Keys:
         return self.hashes.compress(np.unpackbits(self.bits[position], count=len(self.hashes)))
@@ -198,6 +205,7 @@ class ReleasedSubsets:
             summed=np.array([" ".join(sorted(rows.columns)) for rows in asked]),
             sizes=np.array([np.count_nonzero(rows.mask) for rows in asked]),
             bits=np.array([np.packbits(rows.mask[order]) for rows in asked]),
+            undecided=np.array([np.packbits(np.broadcast_to(rows.undecided, len(order))[order]) for rows in asked]),
             number_questions=np.array([number.rows.question for number in numbers], str),
             number_columns=np.array([" ".join(sorted(number.rows.columns)) for number in numbers], str),
             digests=np.array([_digests(number, hashes)[order] for number in numbers], np.uint16),
@@ -226,6 +234,8 @@ class ReleasedSubsets:
             if has_same_rows:
                 # No row was edited, so each row that leaves the set is another one than those that enter it.
                 count = 2 * count - abs(len(before) - size)
+            if 0 < count < enough_rows and hashes is not None and _have_same_sums(study, position, hashes, rows):
+                continue
             if self._persons.recur and 0 < count < enough_rows:
                 count = self._differing_persons(study, position, hashes, rows.mask)
             yield str(study.questions[position]), count
@@ -235,7 +245,7 @@ class ReleasedSubsets:
         before = int(study.sizes[position])
         if hashes is None:
             return math.ceil(abs(before - np.count_nonzero(mask)) / self._persons.most_rows)
-        was_in_set = np.unpackbits(study.bits[position], count=len(study.hashes) + 1)[study.positions_of(hashes)] > 0
+        was_in_set = study.marks(study.bits[position], study.positions_of(hashes))
         lost = before - np.count_nonzero(was_in_set)
         return max(self._persons.count(was_in_set != mask), math.ceil(lost / self._persons.most_rows))
 
@@ -268,7 +278,7 @@ class ReleasedSubsets:
     def _studies(self) -> Iterator[_Study]:
         for path in self._newest_first():
             with reading_record(self._folder), path.open("rb") as file, np.load(file) as saved:
-                # Earlier versions stored no numbers.
+                # Earlier versions stored no numbers, and no undecided rows.
                 arrays = {**_Study._field_defaults, **saved}
                 study = _Study(*(arrays[name] for name in _Study._fields))
             yield study
@@ -280,6 +290,17 @@ class ReleasedSubsets:
                 path.unlink()
             else:
                 newer_bytes += path.stat().st_size
+
+
+def _have_same_sums(study: _Study, position: int, hashes: Keys, rows: AskedRows) -> bool:
+    """Return whether a set differs from an earlier one only in rows that were there, and that one leaves undecided."""
+    positions = study.positions_of(hashes)
+    was_in_set = study.marks(study.bits[position], positions)
+    is_undecided = (positions >= 0) & rows.undecided
+    if len(study.undecided):
+        is_undecided |= study.marks(study.undecided[position], positions)
+    has_lost_rows = np.count_nonzero(was_in_set) < study.sizes[position]
+    return not has_lost_rows and bool(is_undecided[was_in_set != rows.mask].all())
 
 
 def _digests(number: AskedNumber, hashes: Keys) -> NDArray[np.uint16]:

@@ -15,7 +15,8 @@ from fedbus.data.wording import number_of
 from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_selected
 from fedbus.statistics.studies.descriptions.counting import as_counts
 from fedbus.statistics.studies.expressions import Frame, Mask
-from fedbus.statistics.studies.plan import FlowEntry
+from fedbus.statistics.studies.plan import FlowEntry, PlanVariable
+from fedbus.statistics.studies.plan_checks import columns_analysed
 from fedbus.statistics.studies.results.descriptions import FlowResult, FlowStep
 
 
@@ -58,12 +59,18 @@ class FlowAnalysis(Analysis[FlowEntry, FlowState]):
         kept = frame
         for criterion in self.criteria:
             is_kept = are_selected([criterion], kept)
-            removed.append(kept.persons.count(~is_kept))
+            removed.append(0 if self._removes_only_gaps(criterion, kept, is_kept) else kept.persons.count(~is_kept))
             kept = kept[is_kept]
             left.append(kept.rows)
         # A criterion can remove only some rows of a person. Each difference must still be the persons whom it concerns.
         persons = np.cumsum([kept.persons.total(kept.rows), *reversed(removed)], dtype=np.float64)[::-1]
         return _FlowPart(frame, np.array(left, np.float64), persons)
+
+    def _removes_only_gaps(self, criterion: PlanVariable, frame: Frame, is_kept: Mask) -> bool:
+        """Return whether it keeps just the rows with a value. An analysis of its columns counts the others anyway."""
+        gaps = [np.isnan(frame.columns[name]) for name in columns_analysed(self.plan, [criterion])]
+        removed_gaps = [is_gap for is_gap in gaps if not (is_gap & is_kept).any()]
+        return bool(is_kept.any() and np.any([is_kept, *removed_gaps], axis=0).all())
 
     @property
     def counts_length(self) -> int:
@@ -79,7 +86,7 @@ class FlowAnalysis(Analysis[FlowEntry, FlowState]):
         for criterion, (before, after) in zip(self.criteria, pairwise(left), strict=True):
             removed = before - after
             if removed and (removed < minimum or is_small(after, minimum)):
-                leaves = f", and leaves {after:,}" if unit == "rows" or after < minimum else ""
+                leaves = f", and leaves {after:,}" if after < minimum else ""
                 yield SmallCount(criterion.text, f"removes {number_of(removed, unit)}{leaves}")
 
     def sums_length(self, state: FlowState) -> int:

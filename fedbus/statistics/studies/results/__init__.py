@@ -69,9 +69,8 @@ class StudyResult(StudyOutcome):
 
     @property
     def refusals(self) -> list[str]:
-        """Each reason once, after the names of its analyses."""
+        """A line for each refused analysis, with its causes and the ways on. Those with the same words share one."""
         names_by_reason = defaultdict[str, list[str]](list)
         for name, result in self.refused.items():
-            for reason in result.reasons:
-                names_by_reason[reason].append(name)
+            names_by_reason[" ".join(result.reasons)].append(name)
         return [one_line(f"{', '.join(names)}: {reason}") for reason, names in names_by_reason.items()]

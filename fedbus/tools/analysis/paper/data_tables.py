@@ -282,7 +282,7 @@ def study_table(study: StudyResult, name: str) -> ResultTable:
     Warnings and notes are a column too, so that they stay with each number that is copied elsewhere.
     """
     if name == "refusals":
-        reasons = [(analysis, reason) for analysis, result in study.refused.items() for reason in result.reasons]
+        reasons = [(analysis, " ".join(result.reasons)) for analysis, result in study.refused.items()]
         return ResultTable(COLUMNS[name], reasons)
     layout = _LAYOUTS[name]
     rows = []

@@ -34,7 +34,7 @@ from fedbus.statistics.studies.singled_out import (
     comparisons,
     inspections_of,
 )
-from fedbus.statistics.studies.subsets import SiteSubsets, Subset, masks_of
+from fedbus.statistics.studies.subsets import SiteSubsets, Subset, masks_of, number_behind
 from fedbus.tools.sites.fits.guards import step_objection
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.released_subsets import AskedNumber, AskedRows, ReleasedSubsets
@@ -113,7 +113,7 @@ class StudyAdmission:
         judged_parts = [self._judge_alone(index) for index in range(len(self.judged))]
         masks = masks_of(self._reworded, judged_parts, with_branches=True)
         self._inspections = inspections_of(self._reworded, judged_parts)
-        self.masks = {subset: mask for subset, mask in masks.items() if mask.any()}
+        self.masks = {subset: rows for subset, rows in masks.items() if rows.mask.any()}
         self._compare_with_earlier_studies()
         self._compare_within_plan()
         self._compare_numbers()
@@ -233,7 +233,11 @@ class StudyAdmission:
             subject = self._as_asked(index, counted.variable.text)
             known = {obstacle.subject for obstacle in judged.found if obstacle.kind in _OF_FEW}
             is_told = bool(known) if counted.words == WITH_OTHER_CRITERIA else not known.isdisjoint({subject, ""})
-            if not is_told:
+            if counted.dominate and self.is_shared:
+                # The tiny differences at other sites would hide nobody in the total.
+                if not any(obstacle[:2] == ("outliers", subject) for obstacle in judged.found):
+                    judged.found.append(Obstacle("outliers", subject, self._in_words(counted)))
+            elif not is_told:
                 judged.found.append(Obstacle("small_cells", subject, self._in_words(counted)))
 
     def _in_words(self, counted: SingledOut) -> str:
@@ -279,8 +283,10 @@ class StudyAdmission:
         questions = {index: self._question(index, is_masked=self.plan.is_masked) for index in indices}
         unmasked = {index: self._question(index, is_masked=False) for index in indices}
         return {
-            subset: AskedRows(questions[subset.analysis], subset.columns, mask, unmasked[subset.analysis])
-            for subset, mask in self.masks.items()
+            subset: AskedRows(
+                questions[subset.analysis], subset.columns, rows.mask, unmasked[subset.analysis], rows.undecided
+            )
+            for subset, rows in self.masks.items()
             if subset.analysis in questions
         }
 
@@ -315,7 +321,7 @@ class StudyAdmission:
         minimum = self.setup.min_count
         subsets = SiteSubsets(self.masks, minimum, self._persons)
         # Two small cells are usually close too, which the operator need not read.
-        of_many = {subset: mask for subset, mask in self.masks.items() if self._persons.count(mask) >= minimum}
+        of_many = {subset: rows for subset, rows in self.masks.items() if not self._is_small_cell(subset)}
         large = SiteSubsets(of_many, minimum, self._persons)
         admitted: list[int] = []
         for index, judged in enumerate(self.judged):
@@ -328,11 +334,21 @@ class StudyAdmission:
                 pair = subsets.close_pair(index, admitted)
             if pair:
                 other = f"{_rows_in_words(pair.other)} of {numbered([pair.other.analysis])}"
-                name = "" if is_stopped else self.plan.entries[pair.other.analysis].name
                 sentence = self._difference_in_words(pair.own, pair.persons, other)
-                judged.found.append(Obstacle("close_subsets", name, sentence))
+                if not is_stopped and (number := number_behind(pair.own, pair.other)):
+                    judged.found.append(Obstacle("small_cells", self._as_asked(index, number), sentence))
+                else:
+                    name = "" if is_stopped else self.plan.entries[pair.other.analysis].name
+                    judged.found.append(Obstacle("close_subsets", name, sentence))
             if not judged.found:
                 admitted.append(index)
+
+    def _is_small_cell(self, subset: Subset) -> bool:
+        """Return whether a set has few persons, or is a branch of a number that has a small cell."""
+        if self._persons.count(self.masks[subset].mask) < self.setup.min_count:
+            return True
+        small = [obstacle.subject for obstacle in self.judged[subset.analysis].found if obstacle.kind == "small_cells"]
+        return bool(subset.number) and self._as_asked(subset.analysis, subset.number) in small
 
     def _compare_numbers(self) -> None:
         # Whether a guess is right must not show in another analysis.
@@ -370,6 +386,8 @@ class StudyAdmission:
 
 
 def _rows_in_words(subset: Subset) -> str:
+    if subset.number:
+        return f"the rows on one side of a limit in {short(subset.number, _SHOWN_VARIABLE)}"
     return f"the rows ({short(subset.phrase, _SHOWN_VARIABLE)})" if subset.phrase else "the rows"
 
 

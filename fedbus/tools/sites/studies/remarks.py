@@ -98,7 +98,7 @@ def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
     persons = admission.read.frame.persons
     if persons.indices is None or not _recur(persons.indices):
         return
-    used = {subset.analysis: mask for subset, mask in admission.masks.items() if not subset.phrase}
+    used = {subset.analysis: rows.mask for subset, rows in admission.masks.items() if not subset.phrase}
     for index, entry in enumerate(admission.plan.entries):
         if isinstance(entry, FlowEntry | BaselineEntry):
             continue

@@ -66,7 +66,7 @@ def screen_of(asked):
 def test_the_value_of_the_only_patient_of_an_age_waits_for_the_operator(site):
     asked = PlannedSite(site(), table("load", "ifelse(age == 97, 0, load)"))
     assert asked.remarks == {("small_cells", "ifelse(age == 97, 0, load)", (0,))}
-    assert "(age is 97) holds for only 1 row" in screen_of(asked)
+    assert screen_of(asked).endswith("(age is 97) holds for only 1 row")
     with pytest.raises(SiteProblemError, match="small cells"):
         asked.answered()
     asked.restart(is_approved=True)
@@ -351,3 +351,88 @@ def test_the_screen_names_only_the_token_that_can_read_the_sums(site):
     screen = "\n".join(PlannedSite(site(), table("load")).request.lines)
     assert "'admin' token" in screen
     assert "'train'" not in screen
+
+
+KIDNEY = "142 * pmin(age / 75, 1)^ifelse(arm == 'a', -0.241, -0.302) * pmax(age / 75, 1)^-1.2 * 0.9938^days"
+
+
+@pytest.mark.parametrize(
+    "plan",
+    [
+        table(KIDNEY),
+        table("pmin(75, age)", "pmax(age, 75)"),
+        table("load * abs(age - 75)", "load * pmax(age - 75, 0)"),
+        model("load ~ I(age >= 75) + pmax(age - 75, 0)"),
+        model("load ~ I(age > 75) + pmin(age, 75)"),
+    ],
+)
+def test_the_four_rows_at_a_knot_are_no_small_cell(site, plan):
+    assert not PlannedSite(site(), plan).remarks
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_the_rows_at_a_knot_do_not_set_two_studies_apart(site, step):
+    first, second = [table("load * pmax(age - 75, 0)"), table("load", more='where = "age >= 75"')][::step]
+    assert PlannedSite(site(), first).answered()
+    assert not PlannedSite(site(), second).remarks
+
+
+def test_close_branches_are_told_as_a_small_cell_of_their_number(site):
+    asked = PlannedSite(site(), table("ifelse(age >= 75, 0, load)", "ifelse(age > 75, 1, load)"))
+    assert {remark[0] for remark in asked.remarks} == {"small_cells"}
+    assert "on one side of a limit in (if (age is at least 75) then 0 else load)" in screen_of(asked)
+
+
+@pytest.mark.parametrize(
+    ("criterion", "is_small"),
+    [
+        ("!is.na(gap)", False),
+        ("gap >= 0", False),
+        ("!is.na(gap) & age != 60 | age == 60 & days > 30", True),
+        ("!(is.na(gap) & age == 97)", True),
+    ],
+)
+def test_the_count_of_rows_may_show_few_gaps_of_an_analysed_column(site, criterion, is_small):
+    asked = PlannedSite(site(), f'where = "{criterion}"\n' + model("load ~ gap"))
+    assert any(0 in remark[2] for remark in asked.remarks) == is_small
+
+
+def test_the_count_of_rows_hides_few_gaps_that_are_all_its_rows_or_that_nothing_analyses(site):
+    assert PlannedSite(site(), 'where = "!is.na(gap)"\n' + model("load ~ age")).remarks
+    rows = patients().assign(gap=lambda rows: rows.gap.where(rows.age != 75))
+    assert PlannedSite(site(rows), 'where = ["age == 75", "!is.na(gap)"]\n' + model("load ~ gap")).remarks
+
+
+def nearly(number, constant):
+    """Return a number that is 0 at the age of 97, and nearly unchanged at all others."""
+    return f"{number} * (age - 97) / (age - 97 + {constant})"
+
+
+@pytest.mark.parametrize(
+    ("number", "constant", "copies"),
+    [
+        *(("load", constant, 0) for constant in (1e-300, 1e-12, 1e-9, 1e-7, 1e-5, 1e-3, 0.1)),
+        ("-3 * load", 1e-3, 0),
+        ("log(load)", 1e-3, 0),
+        ("load", 1e-3, 8),
+    ],
+)
+def test_one_patient_who_dominates_the_difference_from_a_column_is_a_small_cell(site, number, constant, copies):
+    rows = patients()[::-1]
+    rows = pd.concat([rows, *[rows[:-1]] * copies])
+    assert [remark[0] for remark in PlannedSite(site(rows), table(nearly(number, constant))).remarks] == ["small_cells"]
+
+
+def test_other_sites_do_not_hide_a_patient_who_dominates_a_difference(tmp_path):
+    plan = table("load", nearly("load", 0.001)) + '[models.m]\nformula = "days ~ ill"\nfamily = "gaussian"'
+    run = rehearsed(tmp_path, plan, [patients(0), patients(1)[1:], patients(2)[1:]])
+    study = run.recording.view.study_result
+    assert [*study.refused] == ["baseline"]
+    assert len(study.refusals) == len(run.table("refusals")) == 1 < len(study.refused["baseline"].reasons)
+
+
+@pytest.mark.parametrize("number", ["load * days", "load / days", "log(load) + age", "pmin(load, 500)", "load + age"])
+def test_the_tail_of_a_skewed_column_is_no_small_cell(site, number):
+    for seed in range(2):
+        rows = patients().assign(load=np.random.default_rng(seed).lognormal(4, 2, 600))
+        assert "small_cells" not in {remark[0] for remark in PlannedSite(site(rows), table(number)).remarks}
