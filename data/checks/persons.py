@@ -9,6 +9,7 @@ more of the label, or their inputs have smaller distances.
 from __future__ import annotations
 
 import re
+import unicodedata
 from collections.abc import Iterator
 from enum import Enum, auto
 
@@ -48,27 +49,31 @@ _MAX_COUNT_VARIATION = 0.8
 """Largest coefficient of variation of the examples per person. A measurement has frequent values and rare extremes."""
 _PERSON_NAME = re.compile(r"(volunteer|respondent|donor|subj|pat|pid|uid|mrn)( ?(id|no|nr))?")
 """Column names that count here besides those of `PERSON_COLUMN`. They are too ambiguous to withhold a column."""
-_PERSON = (
-    r"(patient(en)?|pat|pt|paciente|paziente|u?subj(ect)?|participant|person|proband|individual|volunteer|respondent|"
-    r"donor|case|child|animal|mouse)"
-)
 _NUMBER = r"(id|ident(ifier)?|no|nr|num|nbr|number|nummer|numero|key|code)"
-_PERSON_NUMBER = re.compile(rf"(\w+ )*{_PERSON} ?{_NUMBER}|(id|numero) (d[eu] )?{_PERSON}|medical record {_NUMBER}")
-"""Names such as `patient_num`, `USUBJID` and `id_paciente`, but not `num_patient`, which may be a count."""
 _PATIENT = (
-    r"(patient(en|in)?|pat|pt|paciente|paziente|u?subj(ect)?|participant|person|proband|individual|indiv|volunteer|"
-    r"respondent|student|pupil|beneficiary)"
+    r"(patient(en|in)?|pat|pt|paciente|paziente|u?subj(ect)?|participant|person|proband(en)?|individual|indiv|"
+    r"volunteer|respondent|student|pupil|beneficiary|teilnehmer|deelnemer|versicherten|sujet|sujeto)"
 )
 """Words for the persons whom a table describes. User, donor and case are too ambiguous."""
+_WHOSE_NUMBER = r"(durable|unique|master|enterprise|internal|external|local|source|hospital|study|chart|nhs|epic)"
+"""Words between a patient and a number that leave it the patient's, unlike in `pat_enc_id` or `patient_class_id`."""
+_RECORD_NUMBER = r"(mrn|ssn|e?mpi ?id|empi|pseudonym|nhs ?(no|num|number)|burgerservicenummer|personnummer)"
 _PATIENT_NUMBER = re.compile(
-    rf"(\w+ )*{_PATIENT} ?({_NUMBER}|identifier|uu?id|guid|ref|hash|pseudonym)"
-    rf"|(id|numero) ?(d[eu] )?{_PATIENT}|(medical record|nhs|chi|social security) {_NUMBER}|mrn|ssn|pseudonym"
+    rf"(\w+ )*{_PATIENT}( ?{_WHOSE_NUMBER})* ?({_NUMBER}|uu?id|guid|ref(erence)?|hash|source value)( value| hash)?"
+    rf"|(({_PATIENT}|{_WHOSE_NUMBER}|primary|hashed) ?)*{_RECORD_NUMBER}( ?({_NUMBER}|hash))?"
+    rf"|(id|identifiant|identificador|numero) ?(d[eu] |del |permanent (du )?)?{_PATIENT}"
+    rf"|(med(ical)? rec(ord)?|health record|chi|social security) {_NUMBER}|(n|no|num|numero) (de )?historia( clinica)?"
+    r"|(bene|desynpuf) id|unique ?pid"
 )
+"""Names such as `patient_num`, `USUBJID`, `PAT_MRN_ID` and `id_paciente`, but not `num_patient`, a possible count."""
+_OTHER = r"(donor|case|child|animal|mouse)"
+_OTHER_NUMBER = re.compile(rf"(\w+ )*{_OTHER} ?{_NUMBER}|(id|numero) (d[eu] )?{_OTHER}")
 _PATIENT_NAME = re.compile(rf"{_PATIENT}[sn]? ?(full ?)?name|(name( of)?|nom( du)?|nombre( del)?) {_PATIENT}")
 _KEY = re.compile(r"id|record id")
 """Names of a table's own key. Other ids, such as `ward_id`, recur although the persons do not."""
 _POSSIBLE_PERSON = re.compile(
-    rf"(study|resident|member|employee|mother|woman|infant|baby|rat|dog) ?{_NUMBER}|id ?(no|nr|num|number|code)"
+    rf"(study|resident|member|employee|mother|woman|infant|baby|rat|dog|chart|dossier|fall|akten|screening) ?{_NUMBER}"
+    r"|id ?(no|nr|num|number|code)|(n|no|num|numero) (de )?(dossier|expediente)|historia clinica"
 )
 
 
@@ -85,7 +90,7 @@ class Naming(Enum):
 
 def naming_of(name: str) -> Naming:
     """Return how surely a header names the persons whom a table is about."""
-    words = words_of(name)
+    words = _plain_words(name)
     if _PATIENT_NUMBER.fullmatch(words):
         # A `patient_code` can also be the code of a kind of patient.
         return Naming.PERSON if words.endswith("code") else Naming.NUMBER
@@ -100,8 +105,15 @@ def naming_of(name: str) -> Naming:
 
 
 def has_person_number_name(name: str) -> bool:
-    """Return whether a column is called like the number of a person."""
-    return _PERSON_NUMBER.fullmatch(words_of(name)) is not None
+    """Return whether a column is called like the number of a person. A site withholds it, and counts by it."""
+    words = _plain_words(name)
+    return bool(_PATIENT_NUMBER.fullmatch(words) or _OTHER_NUMBER.fullmatch(words))
+
+
+def _plain_words(name: str) -> str:
+    """Return the words of a header such as `Nº Patiënt` without accents."""
+    letters = unicodedata.normalize("NFKD", name)
+    return words_of("".join(letter for letter in letters if not unicodedata.combining(letter)))
 
 
 def _has_usual_name(name: str) -> bool:

@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.checks.persons import has_person_number_name
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.personal.columns import personal_kind
 from fedbus.data.tables.content import Content, Contents, read_as
@@ -28,7 +29,7 @@ from fedbus.data.tables.useless_columns import (
     may_be_id,
 )
 
-_PERSONAL_NAME = re.compile(r"(?i)(first|last|sur|full|family|given)?[\W_]*name|e-?mail|mrn|ssn")
+_PERSONAL_NAME = re.compile(r"(?i)(first|last|sur|full|family|given)?[\W_]*name|e-?mail")
 _COUNTER_NAME = re.compile(
     r"(?i:row[\W_]*(names?)?|index|idx|(.*[\W_])?(number|num|no|nr)\.?|.*#)|.*[a-z](Number|N[or])"
 )
@@ -87,9 +88,14 @@ def is_id_column(name: str, contents: Contents) -> bool:
     return bool(id_kind(name, contents))
 
 
-def id_kind(name: str, contents: Contents) -> str:
-    """Return what a withheld column has, such as "an id" or "phone numbers". It is "" for any other column."""
-    return ID if has_plain_ids(name, contents) else personal_kind(name, contents) or ""
+def id_kind(name: str, contents: Contents, persons: Persons = EACH_ROW) -> str:
+    """Return what a withheld column has, such as "an id" or "phone numbers". It is "" for any other column.
+
+    The column that tells the site's `persons` apart is always withheld.
+    """
+    if has_plain_ids(name, contents):
+        return ID
+    return personal_kind(name, contents) or (ID if persons.recur and name == persons.column else "")
 
 
 def has_plain_ids(name: str, contents: Contents) -> bool:

@@ -230,7 +230,7 @@ def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str], *,
             # A rule may replace a person's name with a harmless word. The site judges the cells again afterwards.
             kind = ID if has_plain_ids(old, source.contents) else ""
         else:
-            kind = id_kind(old, source.contents)
+            kind = id_kind(old, source.contents, source.persons)
         if new not in allowed and (renames_text or kind):
             message = f"--map names {old}, which this site regards as {'free text' if renames_text else kind}"
             raise PreparationError(message, hint=f"if a model may read it, add {shell_line(['--allow', old])}")

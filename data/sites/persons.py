@@ -4,7 +4,7 @@ A header only proposes a column. Its cells must look like ids, and the other col
 both sexes under one `user_id` show the nurse who has entered them. Withheld columns count like all others. Without
 an id, recurring full names, e-mail addresses or phone numbers tell the persons apart.
 
-Limits: it misses persons under an unknown header unless their sex and age show them, and those with unrelated ids.
+Limits: it misses short ids under an unknown header unless sex and age show them, and persons with unrelated ids.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property, partial, reduce
+from itertools import permutations
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -25,23 +26,22 @@ from fedbus.data.checks.survey import words_of
 from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
 from fedbus.data.sites.personal.columns import Personal, kind_of_content
 from fedbus.data.sites.personal.headers import Topic, topics_of
+from fedbus.data.sites.personal.word_lists import without_accents, word_lists
+from fedbus.data.sites.serial_codes import OF_OTHERS, are_serial_codes
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.content import Content
+from fedbus.data.tables.days import is_date
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.spellings import plain_label
 from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
 
 Codes = NDArray[np.int64]
 """An index of each row's value, or -1 for a missing one."""
-_SEX = re.compile(r"(\w+ )?(sex|gender|male|female|geschlecht|sexe|sexo|sesso)")
-_BIRTH = re.compile(r"(\w+ )?(age|alter|edad|dob|born|birth ?(date|day|year)|(date|year) of birth|geburtsdatum)")
-_AGE = re.compile(r"age( (in )?years)?|alter|edad")
-_OF_OTHERS = re.compile(
-    r"\b(dr|gp|by|ward|unit|site|staff|agent|lab)\b|doctor|physician|surgeon|nurse|clinic|provider|therapist|consultant|"
-    r"attending|referr|investigator|examiner|interviewer|rater|reader|operator|manager|teacher|officer|hospital|"
-    r"cent(re|er)|practice|office|department|pharmac|insur|company|arzt|m[eé]d[ei]c(in|o)"
-)
-"""Headers of the names and numbers of those who treat or serve the persons."""
+_SEX = re.compile(r"(\w+ )?(sex|gender|male|female|geschlecht|geslacht|sexe|sexo|sesso)")
+_BORN = re.compile(r"(\w+ )?(dob|born|birth ?(date|day|year)|(date|year) of birth|geburtsdatum)")
+_ANY_AGE = re.compile(r"(\w+ )?(age( (in )?years| at \w+)?|alter|edad|leeftijd)")
+_BIRTH = re.compile(f"{_ANY_AGE.pattern}|{_BORN.pattern}")
+_AGE = re.compile(r"(pat(ient)? |pt )?(age( (in )?years| at (visit|encounter|admission))?|alter|edad|leeftijd)")
 _HOUSEHOLD = re.compile(r"(household|hh|family|fam|litter)( ?(id|no|nr|num|number))?")
 _CENTRE = re.compile(r"(cent(re|er)|site|hospital|clinic|study|trial|cohort|school)( ?(id|no|nr|num|number|code))?")
 _WITH_OTHER_MEANINGS = ("subject", "person")
@@ -77,6 +77,10 @@ _LONG_NUMBER = 7
 _MOST_RESPELT = 50_000
 """Comparing the spellings of more ids would take long, and so many persons are far from any minimum."""
 _PEEKED_ROWS = 2_000
+_PEEKED_CODES = 50
+_SMALLEST_CODE = 1_000
+_FEWER_THAN_CHANCE = 0.75
+"""Given and family names of recurring persons form at most this share of the pairs that unrelated columns would."""
 _FEWEST_AGES = 5
 """Fewest different ages by which a column shows persons. With fewer, it may have the strata of an experiment."""
 
@@ -150,17 +154,17 @@ class _Rows:
         if len(found) > 1:
             consistent = [column for column in found if not self._are_mixed(column.codes)]
             found = consistent or found
-        # A column of visits has more values than that of their patients.
-        return min(found, key=_distinct, default=None)
+        # A column of visits has more values than that of their patients. Dates may just go with the ids.
+        return min(found, key=lambda column: (_distinct(column), is_date(str(column.values[0]))), default=None)
 
     def with_personal_values(self) -> _Column | None:
         """Return a column whose full names, e-mail addresses or phone numbers recur as those of patients do."""
         by_kind = defaultdict[Personal | None, list[_Column]](list)
         for name in self._names:
-            is_of_others = _OF_OTHERS.search(words_of(name))
+            is_of_others = OF_OTHERS.search(words_of(name))
             if not is_of_others and (kind := kind_of_content(name, self._peeked.content(name))):
                 by_kind[kind].append(self._with_persons(self._column(name)))
-        if len(parts := by_kind[Personal.NAME_PARTS]) > 1:
+        if parts := _parts_of_one_name(by_kind[Personal.NAME_PARTS]):
             whole_names = reduce(_paired, (part.codes for part in parts))
             by_kind[Personal.FULL_NAMES].append(parts[0]._replace(codes=whole_names))
         for kind in (Personal.FULL_NAMES, Personal.EMAILS, Personal.PHONES):
@@ -178,21 +182,44 @@ class _Rows:
         return Content("number" if cells.dtype.kind in "iuf" else "date", cells)
 
     def may_share_age(self, name: str) -> bool:
-        """Return whether the values of a column recur, and their rows agree in age."""
+        """Return whether the values of a column recur, and their rows agree in age. An age itself does not count."""
+        if not self._headers(_BIRTH) or name in self._headers(_ANY_AGE):
+            return False
         column = self._column(name)
         recur = _distinct(column) < int(np.count_nonzero(column.codes != UNKNOWN))
-        return recur and not _has_fractions(column) and _agree_in(column.codes, self._called(_BIRTH))
+        if not recur or _has_fractions(column):
+            return False
+        return _agree_in(column.codes, self._called(_BIRTH)) or self._grow_older(column.codes)
+
+    def has_serial_codes(self, name: str) -> bool:
+        """Return whether the first values of a column look like the codes of persons."""
+        values = self._column(name).values[:_PEEKED_CODES]
+        if isinstance(values, np.ndarray):
+            if values.max(initial=0) < _SMALLEST_CODE or _has_fractions(self._column(name)):
+                return False
+            values = values.tolist()
+        return are_serial_codes(name, [plain_label(as_text(value) or "") for value in values])
 
     def _of_persons(self, naming: Naming) -> Iterator[_Column]:
-        names = [name for name in self._names if naming_of(name) is naming]
+        names = [name for name in self._names if self._namings[name] is naming]
         if naming is Naming.NONE:
-            names = [*filter(self._peeked.may_share_age, names)] if self._headers(_BIRTH) else []
+            names = [name for name in names if self._may_be_serial(name) or self._peeked.may_share_age(name)]
         for name in names:
             column = self._column(name)
             if len(column.values) and (naming is Naming.NUMBER or not _has_fractions(column)):
                 column = self._with_persons(column)
                 if self._are_persons(naming, column):
                     yield column
+
+    def _may_be_serial(self, name: str) -> bool:
+        """Return whether a column has serial codes. Numbering a million distinct amounts would be slow and in vain."""
+        if not self._peeked.has_serial_codes(name):
+            return False
+        cells = self._tables[0].columns[name]
+        if cells.dtype.kind not in "iuf" or len(cells) <= _PEEKED_ROWS:
+            return True
+        some = cells[:: len(cells) // _PEEKED_CODES]
+        return any(np.count_nonzero(cells == cell) > 1 for cell in some)
 
     def _with_persons(self, column: _Column) -> _Column:
         return column._replace(codes=self._in_their_groups(self._filled_down(_respelt(column))))
@@ -202,6 +229,10 @@ class _Rows:
         if self._sexes and all(_mixed_share(codes, sex.codes) >= _MIXED_SHARE for sex in self._sexes):
             return True
         return any(_span_decades(codes, ages) for ages in self._called(_AGE))
+
+    @cached_property
+    def _namings(self) -> dict[str, Naming]:
+        return {name: naming_of(name) for name in self._names}
 
     @cached_property
     def _sexes(self) -> list[_Column]:
@@ -233,6 +264,8 @@ class _Rows:
         return self._columns[name]
 
     def _are_persons(self, naming: Naming, column: _Column) -> bool:
+        if naming is Naming.NONE and self._peeked.has_serial_codes(column.name):
+            return _recur_beyond_chance(column) and not self._are_mixed(column.codes)
         is_announced = naming in (Naming.NUMBER, Naming.NAME)
         if naming is Naming.NONE or not _look_like_ids(column, is_announced=is_announced):
             return self._share_sex_and_age(column)
@@ -244,14 +277,22 @@ class _Rows:
     def _share_sex_and_age(self, column: _Column) -> bool:
         """Return whether the rows of each value agree in age and sex, and too many do for that to be chance."""
         codes = column.codes
-        further_rows = np.count_nonzero(codes != UNKNOWN) - _distinct(column)
-        if further_rows < max(_MANY, _LEAST_FILLED * len(codes)) or not _agree_in(codes, self._births):
+        if not _recur_often(column):
             return False
+        if not _agree_in(codes, self._births):
+            return self._grow_older(codes)
         if self._sexes:
             return _agree_in(codes, self._sexes)
         # Any function of the age agrees with it. But it has no more values, and exact ages hardly recur by chance.
         are_finer = all(_distinct(column) > _distinct(ages) or _has_fractions(ages) for ages in self._births)
         return are_finer and _distinct(column) >= _MANY
+
+    def _grow_older(self, codes: Codes) -> bool:
+        """Return whether the rows of each code have one sex, and an age that advances as it does over visits."""
+        ages = self._called(_ANY_AGE)
+        return (
+            bool(ages) and _agree_in(codes, self._sexes) and any(_advance(codes, age, self._sexes[0]) for age in ages)
+        )
 
     def _in_their_groups(self, codes: Codes) -> Codes:
         """Tell persons apart whose numbers begin again in each household, or in each centre."""
@@ -308,6 +349,45 @@ def _are_of_several(column: _Column) -> bool:
 def _recur_beyond_namesakes(codes: Codes) -> bool:
     rows = np.bincount(codes[codes != UNKNOWN])
     return has_many_repeats(int(rows.sum()), len(rows)) or bool(rows.max(initial=0) >= MIN_GROUPS)
+
+
+def _recur_often(column: _Column) -> bool:
+    further_rows = np.count_nonzero(column.codes != UNKNOWN) - _distinct(column)
+    return bool(further_rows >= max(_MANY, _LEAST_FILLED * len(column.codes)))
+
+
+def _recur_beyond_chance(column: _Column) -> bool:
+    """Return whether serial codes recur. Plain numbers may be measurements, of which some are equal by chance."""
+    are_plain = not np.isnan(_numbers_in(column.values[:_PEEKED_CODES])).any()
+    return _recur_often(column) if are_plain else _recur_beyond_namesakes(column.codes)
+
+
+def _parts_of_one_name(columns: Sequence[_Column]) -> Sequence[_Column]:
+    """Return those columns of names that belong together, by their headers or by recurring together."""
+    announced = [column for column in columns if Topic.NAME in topics_of(column.name)]
+    if len(announced) > 1:
+        return announced
+    for given, family in permutations(columns, 2):
+        are_both_parts = _are_in(word_lists().given, given) and _are_in(word_lists().family, family)
+        if are_both_parts and _recur_together(given.codes, family.codes):
+            return given, family
+    return ()
+
+
+def _recur_together(codes: Codes, others: Codes) -> bool:
+    """Return whether two columns form clearly fewer pairs than they do if one is shuffled."""
+    is_filled = (codes != UNKNOWN) & (others != UNKNOWN)
+    if not is_filled.any():
+        return False
+    codes = codes[is_filled]
+    others = others[is_filled]
+    by_chance = _paired(codes, np.random.default_rng(0).permutation(others)).max() + 1
+    return bool(_paired(codes, others).max() + 1 <= _FEWER_THAN_CHANCE * by_chance)
+
+
+def _are_in(names: Collection[str], column: _Column) -> bool:
+    values = column.values[:_PEEKED_CODES]
+    return 2 * sum(without_accents(str(value)) in names for value in values) > len(values)
 
 
 def _numbers_in(values: Sequence[Any] | NDArray[Any]) -> NDArray[np.float64]:
@@ -370,6 +450,21 @@ def _paired(codes: Codes, others: Codes) -> Codes:
 
 def _agree_in(codes: Codes, traits: Sequence[_Column]) -> bool:
     return any(not _mixed_share(codes, trait.codes) for trait in traits)
+
+
+def _advance(codes: Codes, ages: _Column, sex: _Column) -> bool:
+    """Return whether the ages of each code only rise or only fall, by a small part of the range of all ages."""
+    rows = np.flatnonzero((codes != UNKNOWN) & (ages.codes != UNKNOWN))
+    rows = rows[np.argsort(codes[rows], kind="stable")]
+    years = _numbers_in(ages.values)[ages.codes[rows]]
+    is_same = np.diff(codes[rows]) == 0
+    steps = np.diff(years)[is_same]
+    if len(steps) < _MANY or not ((steps >= 0).all() or (steps <= 0).all()):
+        return False
+    spans = np.bincount(codes[rows][1:][is_same], np.abs(steps))
+    # In a table that is sorted by age, bands of age advance too. But then sex and age determine the code.
+    is_band = not _mixed_share(_paired(ages.codes, sex.codes), codes)
+    return bool(2 * np.median(spans) < np.ptp(years)) and not is_band
 
 
 def _span_decades(codes: Codes, ages: _Column) -> bool:

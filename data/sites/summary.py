@@ -24,7 +24,7 @@ from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.sites.column_kinds import as_measurements, is_free_text, is_id_column
+from fedbus.data.sites.column_kinds import as_measurements, id_kind, is_free_text
 from fedbus.data.sites.personal.examples import LABEL, personal_columns
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows
@@ -162,7 +162,7 @@ def _table_fields(
     check_header(contents.table)
     columns = []
     for name in contents:
-        if is_id_column(name, contents) and name not in allowed:
+        if id_kind(name, contents, persons) and name not in allowed:
             columns.append(ColumnSummary(name=name, type="id"))
         else:
             columns.append(_column(contents, name, rows, persons, min_count, is_allowed=name in allowed))

@@ -17,7 +17,7 @@ def withheld_columns(source: SiteSource, allowed: Collection[str]) -> dict[str, 
     """Return what each withheld column has, at a site without a privacy budget."""
     data = source.data
     if isinstance(data, Table):
-        kinds = {name: id_kind(name, source.contents) for name in source.contents}
+        kinds = {name: id_kind(name, source.contents, source.persons) for name in source.contents}
     else:
         kinds = {} if isinstance(data, Mapping) else {**personal_columns(data)}
     return {name: kind for name, kind in kinds.items() if kind and name not in allowed}

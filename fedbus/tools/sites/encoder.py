@@ -205,7 +205,7 @@ class Encoder:
     def _texts(self, table: Table, schema: ExampleSchema) -> Examples:
         """Tokenize a table's column of texts, for a model that classifies them."""
         table = self._table_of_texts(table, schema, [schema.text, schema.label])
-        table_fit.check_allowed(self._source.contents, [schema.label], self._setup)
+        table_fit.check_allowed(self._source.contents, [schema.label], self._setup, self._source.persons)
         labels = labels_of(table, schema.label, SourceOptions(), classes=schema.classes, note=self._note)
         contents = Contents(table, self._source.contents.notation)
         # The origin links each example to its row, for the checks of the data.

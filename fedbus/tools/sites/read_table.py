@@ -125,7 +125,7 @@ def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: Sit
     declared = _declared_in(schema)
     names = [column.name for column in declared]
     table_fit.check_names_once(names)
-    table_fit.check_allowed(source.contents, names, setup)
+    table_fit.check_allowed(source.contents, names, setup, source.persons)
     table = table_fit.with_columns(table, names, setup)
     contents = source.contents
     if table is not source.data:

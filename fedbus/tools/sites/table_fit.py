@@ -69,10 +69,10 @@ def check_names_once(names: Sequence[str]) -> None:
             raise SiteProblemError("unfit_data", message, hint="ask the coordinator to keep one", column=name)
 
 
-def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) -> None:
+def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup, persons: Persons) -> None:
     """Refuse to encode ids and free text, as an input or as the label, unless the site's operator allows the column."""
     for name, header in _headers(contents.table, names, setup).items():
-        if kind := id_kind(header, contents):
+        if kind := id_kind(header, contents, persons):
             raise _withheld(name, header, kind)
         # In a few cells, long names of categories do not recur either. The rules for rare values protect them.
         can_be_judged = header == TEXT_COLUMN or contents[header].filled >= MANY_ROWS

@@ -8,10 +8,15 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from fedbus.data.errors import PreparationError
 from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
 from fedbus.data.sites.mapping import mapped
 from fedbus.data.sites.persons import find_persons, table_of_users
 from fedbus.data.sites.reading import open_source
+from fedbus.data.sites.summary import ColumnSummary, summarise
+from fedbus.data.sites.withheld import withheld_columns
+from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.table_fit import check_allowed
 
 ROW = np.arange(200)
 PATIENT = ROW // 25
@@ -52,6 +57,14 @@ EIGHT = {
     "merged cells": {"patient_id": np.where(ROW % 25, np.nan, PATIENT), **OF_EIGHT},
     "numbers within households": {"household_id": PATIENT // 2, "person_no": 1 + PATIENT % 2, **OF_EIGHT},
     "an unknown header": {"dossier": 100 + PATIENT, **OF_EIGHT},
+    "an age that advances": {"v1": PATIENT, "sex": OF_EIGHT["sex"], "age": 40 + 3 * PATIENT + ROW % 25 // 3},
+    "serial codes and an age that advances": {"v1": written("RX70010{}"), "age": 10 * PATIENT + ROW % 25 // 3},
+    "long numbers": {"v1": 80001234 + 7919 * PATIENT},
+    "references": {"reference": written("Patient/{}")},
+    "UUIDs": {"v1": written("urn:uuid:3f2b8c1{}-9d4e-4a6b-8c7d-0e1f2a3b4c5d")},
+    "patients' hospital numbers": {"Hospital No": 4711 + 1000 * PATIENT},
+    "an ambiguous abbreviation": {"IPP": 80123 + PATIENT},
+    "names under unknown headers": {"v1": GIVEN[PATIENT], "v2": FAMILY[PATIENT]},
     "full names": {"id": ROW, "v1": NAMES[PATIENT]},
     "two parts of names": {"first_name": GIVEN[PATIENT % 4], "last_name": FAMILY[PATIENT // 2]},
     "names of patients and doctors": {"pt_name": NAMES[PATIENT], "doctor": NAMES[ROW % 3]},
@@ -77,6 +90,14 @@ NOBODY = {
     "doctors under an unknown header": {"v1": NAMES[PATIENT], **OF_MANY},
     "the phones of wards": {"phone": written("+49 171 555010{}"), **OF_MANY},
     "numbers within centres": {"centre": ROW // 25, "patient_no": ROW % 25, **OF_MANY},
+    "hospitals": {"Hospital No": 1 + PATIENT},
+    "hospitals with long numbers": {"Hospital No": 470011 + PATIENT, **OF_MANY},
+    "a measure of the prostate": {"IPP": ROW % 21},
+    "codes of things": {"lot": written("AB70010{}"), "v1": written("rs180113{}"), "concept_id": 4329847 + PATIENT},
+    "postcodes, days and amounts": {"v1": 10115 + PATIENT, "v2": 20240311 + PATIENT, "v3": 1200000 + 500 * PATIENT},
+    "an age that goes with one sex": {"age": 20 + ROW % 40, "sex": OF_MANY["sex"]},
+    "bands of sorted ages": {"age": 20 + ROW // 4, "sex": OF_MANY["sex"], "v1": ROW // 40 * 2 + ROW % 2},
+    "unrelated names": {"v1": GIVEN[ROW % 8], "v2": FAMILY[PATIENT]},
     "a function of the age": {"age": OF_MANY["age"], "born": 2020 - OF_MANY["age"], "v1": OF_MANY["age"] ** 2},
 }
 
@@ -84,6 +105,29 @@ NOBODY = {
 @pytest.mark.parametrize("case", EIGHT)
 def test_eight_patients_are_found(case: str) -> None:
     assert persons_in(VISITS.assign(**EIGHT[case])).total(200) == 8
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        *("PAT_MRN_ID", "PatientDurableKey", "Primary MRN", "EMPI", "person_source_value", "subject.reference"),
+        *("Chart No", "Patiëntnummer", "Versichertennummer", "N° dossier", "Nº Historia Clínica", "PID"),
+    ],
+)
+def test_short_ids_under_the_headers_of_exports_count(header: str) -> None:
+    assert persons_in(VISITS.assign(**{header: 101 + PATIENT})).total(200) == 8
+
+
+@pytest.mark.parametrize("header", ["Hospital No", "v1"])
+def test_the_column_of_persons_is_withheld(header: str) -> None:
+    VISITS.assign(**{header: 80001234 + ROW // 5}).to_csv("data.csv", index=False)
+    with open_source(Path("data.csv"), None, (), lambda sentence: None) as source:
+        assert summarise(source, 10).columns[-1] == ColumnSummary(name=header, type="id")
+        assert [*withheld_columns(source, ())] == [header]
+        with pytest.raises(SiteProblemError, match=header):
+            check_allowed(source.contents, [header], SiteSetup(Path("data.csv")), source.persons)
+        with pytest.raises(PreparationError, match=header):
+            mapped(source, [f"{header}=harmless"], allowed=())
 
 
 @pytest.mark.parametrize("case", NOBODY)

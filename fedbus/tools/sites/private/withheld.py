@@ -47,7 +47,8 @@ def _personal_columns(source: SiteSource, setup: SiteSetup) -> dict[str, str]:
     headers = {name: renamed.get(name, name) for name in source.contents}
     for name, header in headers.items():
         if folded(header) not in kinds and source.contents[name].filled >= DECIDING_CELLS:
-            kinds[folded(header)] = kind_of_content(header, source.contents[name], DECIDING_CELLS) or ""
+            kind = kind_of_content(header, source.contents[name], DECIDING_CELLS)
+            kinds[folded(header)] = kind or (ID if source.persons.column in (name, header) else "")
     if kinds != stored:
         create_private_folder(path.parent)
         write_atomically(path, _KINDS.dump_json(kinds, indent=1))

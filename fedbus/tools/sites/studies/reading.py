@@ -169,7 +169,7 @@ def _parts_of(
     name = column.name
     # An id never leaves. But a plan that lists ids as missing could choose persons.
     if column.type != "id" or column.missing:
-        table_fit.check_allowed(files[0], [name], setup)
+        table_fit.check_allowed(files[0], [name], setup, persons)
     parts = []
     start = 0
     for file in files:

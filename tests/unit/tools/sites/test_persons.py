@@ -22,6 +22,7 @@ from fedbus.data.sites.ranked import Ranked
 from fedbus.statistics.fits.basis import Basis, Curve
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.row_support import Support
+from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.doubts import Reading, doubts_of
 from fedbus.tools.sites.fits.projection import projection_of
 from fedbus.tools.sites.learner import SiteSetup
@@ -69,7 +70,9 @@ def test_eight_patients_give_no_value_or_sum(choices: dict, caplog: pytest.LogCa
     assert "8 persons" in caplog.text
     with pytest.raises(PreparationError, match=r"lyon .* persons"):
         agree(lyon)
-    assert re.search(r"lyon .* persons", agree(lyon, site("oslo", visits(80)))[0])
+    remarks: list[str] = []
+    merged_schema({"lyon": summary_of(lyon), "oslo": summary_of(site("oslo", visits(80)))}, "ill", check=remarks.append)
+    assert re.search(r"lyon .* persons", remarks[0])
 
 
 @pytest.mark.parametrize(("patients", "is_listed"), [(1, False), (9, False), (10, True)])

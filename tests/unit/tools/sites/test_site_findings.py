@@ -103,7 +103,9 @@ def test_an_input_with_an_unknown_name_is_named_if_its_rows_are_alike() -> None:
     persons = patients(count=60).assign(dossier=np.random.default_rng(0).permutation(60))
     rows = persons.loc[persons.index.repeat(4)].assign(visit=[1, 2, 3, 4] * 60)
     agree(site("lyon", rows))
-    assert columns_with(REPEATED_PERSONS, rows) == ["dossier"]
+    assert columns_with(REPEATED_PERSONS, rows) == [""]
+    agree(site("lyon", rows, allowed=("dossier",)))
+    assert columns_with(REPEATED_PERSONS, rows, allowed=("dossier",)) == ["dossier"]
 
 
 def test_wards_and_kinds_of_patients_are_no_persons() -> None:
