@@ -25,7 +25,7 @@ from fedbus.artifacts.manifest import (
 from fedbus.bus.process.digests import cached_sha256_of, sha256_of
 from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.outputs import Output, OutputTakenError
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import TOKENIZER_NAME
@@ -99,6 +99,12 @@ def check_artifact_outputs(directory: Path) -> None:
             _built_files(directory)
 
 
+def remove_damaged_files(directory: Path) -> None:
+    """Delete the files that differ from their manifest, in a folder that fedbus repairs because nobody edits it."""
+    for name in _changed_files(directory):
+        (directory / name).unlink()
+
+
 @contextmanager
 def staging(directory: Path) -> Iterator[Path]:
     """Yield a temporary folder. Its files replace those of the target when the block ends without an error.
@@ -160,12 +166,20 @@ def _built_files(directory: Path) -> set[str]:
     Raises OutputTakenError when a foreign or an edited file has the name of an artifact file.
     """
     ARTIFACTS.check(directory / MANIFEST_NAME)
-    digests = _listed_in(directory / MANIFEST_NAME)
-    built = set(_listed_in(directory / _PROGRESS_NAME))
-    present = [name for name, _ in FILES.values() if (directory / name).is_file()]
-    built |= {name for name in present if cached_sha256_of(directory / name) == digests.get(name)}
-    ARTIFACTS.check(*(directory / name for name in present if name not in built))
+    unfinished = set(_listed_in(directory / _PROGRESS_NAME))
+    if changed := [name for name in _changed_files(directory) if name not in unfinished]:
+        raise OutputTakenError(f"{directory / changed[0]} has been changed since fedbus wrote it")
+    built = {*_listed_in(directory / MANIFEST_NAME), *unfinished}
+    ARTIFACTS.check(*(directory / name for name, _ in FILES.values() if name not in built))
     return built
+
+
+def _changed_files(directory: Path) -> list[str]:
+    """Return the names of the artifact files that differ from the folder's manifest."""
+    digests = _listed_in(directory / MANIFEST_NAME)
+    listed = [name for name, _ in FILES.values() if name in digests]
+    present = [name for name in listed if (directory / name).is_file()]
+    return [name for name in present if cached_sha256_of(directory / name) != digests[name]]
 
 
 def _listed_in(path: Path) -> dict[str, str | None]:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fedbus.agents.runtime.machine import cache_folder
+from fedbus.artifacts.building.folder import remove_damaged_files
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
 from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.missing_packages import missing_package_error
@@ -73,6 +74,8 @@ def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
             ) from error
         report(f"building the model for {things} things")
         model = replace(model, name=_BUILD, loss=partial(head_loss, feature_length=FEATURE_LENGTH))
+        # A copy on a stick can be cut off.
+        remove_damaged_files(folder / _FOLDERS[things])
         build_artifacts(model, options, folder / _FOLDERS[things], command=_COMMAND)
 
 

@@ -51,7 +51,7 @@ def test_an_edited_file_stops_a_build(tmp_path: Path, name: str) -> None:
     with (tmp_path / name).open("ab") as file:
         file.write(b" ")
     before = content_of(tmp_path)
-    with pytest.raises(OutputTakenError, match=name):
+    with pytest.raises(OutputTakenError, match=f"{name} has been changed"):
         build(tmp_path)
     assert content_of(tmp_path) == before
 
