@@ -224,7 +224,7 @@ def test_the_same_images_are_prepared_again_for_another_model(tmp_path: Path, mo
         made, new = load_dataset(out), load_dataset(tmp_path / "new")
         assert np.array_equal(made.images, new.images)
         assert (made.classes, made.labels.tolist()) == (new.classes, new.labels.tolist())
-        assert len(list(out.iterdir())) == 1 + len(made.manifest.parts)
+        assert len(names_in(out)) == 1 + len(made.manifest.parts)
 
 
 def interrupted(step: str, done: int, total: int | None) -> None:
