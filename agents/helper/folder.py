@@ -257,7 +257,8 @@ class HelperFolder:
 def stored_runs(path: Path) -> dict[Path, str]:
     """Return the folders of the runs in a helper's folder, each with the name of its run."""
     # The helper deletes these, so a name must end as those of ``folder_of`` do.
-    folders = sorted((path / RUNS).glob("*." + "[0-9a-f]" * _DIGITS))
+    digest = "[0-9a-f]" * _DIGITS
+    folders = sorted((path / RUNS).glob(f"*.{digest}"))
     return {run_folder: from_file_name(run_folder.stem) for run_folder in folders}
 
 

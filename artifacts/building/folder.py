@@ -100,7 +100,7 @@ def check_artifact_outputs(directory: Path) -> None:
 
 
 def remove_damaged_files(directory: Path) -> None:
-    """Delete the files that differ from their manifest, in a folder that fedbus repairs because nobody edits it."""
+    """Delete the files that differ from their manifest. Call it only for a folder that people do not edit."""
     for name in _changed_files(directory):
         (directory / name).unlink()
 
@@ -167,7 +167,8 @@ def _built_files(directory: Path) -> set[str]:
     """
     ARTIFACTS.check(directory / MANIFEST_NAME)
     unfinished = set(_listed_in(directory / _PROGRESS_NAME))
-    if changed := [name for name in _changed_files(directory) if name not in unfinished]:
+    changed = [name for name in _changed_files(directory) if name not in unfinished]
+    if changed:
         raise OutputTakenError(f"{directory / changed[0]} has been changed since fedbus wrote it")
     built = {*_listed_in(directory / MANIFEST_NAME), *unfinished}
     ARTIFACTS.check(*(directory / name for name, _ in FILES.values() if name not in built))

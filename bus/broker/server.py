@@ -46,7 +46,7 @@ MEMBER_PREFIX = "fedbus-"
 """Begins the names of the brokers in a cluster on one machine."""
 _CONFIG = "nats-server.conf"
 _CONFIGS = Output("config of a broker", signature=r'server_name: \S+\nhost: "')
-"""It gets no receipt, whose loss in a power failure would keep the broker from starting."""
+"""It gets no receipt, because one that a power failure left outdated would keep the broker from starting."""
 _POLL_S = 0.02
 """Seconds between checks whether the store is unlocked or the broker is ready."""
 log = logging.getLogger(__name__)

@@ -78,7 +78,7 @@ _POSSIBLE_PERSON = re.compile(
 
 
 class Naming(Enum):
-    """What a header says about its column. The examples name persons less and less surely."""
+    """What a header says about its column. Each member is weaker evidence of persons than the one before."""
 
     NUMBER = auto()  # patient_id
     PERSON = auto()  # patient

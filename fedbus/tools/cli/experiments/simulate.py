@@ -165,7 +165,8 @@ class Outputs:
             RECORDINGS.check(recording)
         if out is not None:
             check_run_outputs(out)
-        written = [path.resolve() for path in (recording, out and out / RECORDING) if path]
+        in_folder = out / RECORDING if out else None
+        written = [path.resolve() for path in (recording, in_folder) if path]
         read = recording_path(source) if source else None
         if read and read.resolve() in written:
             raise typer.BadParameter(f"the results would replace {read}, from which this run starts; write elsewhere")
