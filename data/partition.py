@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PartitionError
-from fedbus.data.partition_sizes import SIZES_HELP, check_enough, check_mean, sizes_of
+from fedbus.data.partition_sizes import SIZES_HELP, check_enough, check_mean, equal_parts, sizes_of
 from fedbus.data.wording import some_of
 
 Partition = list[list[int]]
@@ -56,6 +56,7 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
 
     Each user gets `per_user` examples, with these exceptions:
 
+    - If `per_user` is the average of the whole dataset rounded up, the last users get one example less.
     - With sizes after a plus (see `sizes_of`) and with "dirichlet-split", "niid-dirichlet" and
       "label-quantity", `per_user` is the average.
     - With "by-user", each user gets the examples of one owner in the dataset, or of several, but at most `per_user`.
@@ -79,7 +80,7 @@ def partition(dataset: Dataset, users: int, per_user: int, scheme: str, *, seed:
         if plus and not unequal:
             raise PartitionError(f"{scheme!r} has no sizes after the plus", hint=f"use {SIZES_HELP}")
         check_enough(count, users, per_user, own_sizes=name.startswith("by-"))
-        sizes = sizes_of(users, per_user, unequal)
+        sizes = sizes_of(users, per_user, unequal, count)
         match name, argument:
             case "in-order", "":
                 return in_order(sizes)
@@ -222,7 +223,7 @@ def pathological(labels: NDArray[np.int64], sizes: Sequence[int], *, classes: in
         ties = generator.permutation(len(pools))
         fullest = sorted(range(len(pools)), key=lambda label: (-len(pools[label]), ties[label]))
         chosen: list[int] = []
-        for label, share in zip(fullest, _equal_parts(size, classes), strict=False):
+        for label, share in zip(fullest, equal_parts(size, classes), strict=False):
             chosen.extend(pools[label].pop() for _ in range(min(share, len(pools[label]))))
         chosen.extend(max(pools, key=len).pop() for _ in range(size - len(chosen)))
         partition.append(chosen)
@@ -242,7 +243,7 @@ def shards(labels: NDArray[np.int64], sizes: Sequence[int], *, shards_per_user: 
     by_class = drawn[np.argsort(labels[drawn], kind="stable")].tolist()
     # Users can differ in size, so each shard gets its user and length first. The sorted examples are then cut into
     # these shards in a random order.
-    planned = [(user, length) for user, size in enumerate(sizes) for length in _equal_parts(size, shards_per_user)]
+    planned = [(user, length) for user, size in enumerate(sizes) for length in equal_parts(size, shards_per_user)]
     order = generator.permutation(len(planned))
     partition: Partition = [[] for _ in sizes]
     shuffled = [planned[index] for index in order]
@@ -419,12 +420,6 @@ def _deal(indices: Iterable[int], sizes: Sequence[int]) -> Partition:
     """Cut the indices into consecutive lists of the given sizes."""
     remaining = iter(indices)
     return [list(islice(remaining, size)) for size in sizes]
-
-
-def _equal_parts(size: int, count: int) -> list[int]:
-    """Split `size` into `count` whole numbers. The first ones are larger by one if `count` does not divide `size`."""
-    smaller, remainder = divmod(size, count)
-    return [smaller + 1] * remainder + [smaller] * (count - remainder)
 
 
 def _check_alpha(alpha: float) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -11,8 +13,8 @@ from fedbus.data.errors import PartitionError
 SIZES_HELP = "linear, square, exponential or power-law:EXPONENT"
 
 
-def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
-    """Return the number of examples of each user, which is `mean` on average.
+def sizes_of(users: int, mean: int, sizes: str, available: int | None = None) -> list[int]:
+    """Return the number of examples of each user: `mean` on average, or less if too few are `available`.
 
     `sizes` is the distribution:
 
@@ -27,8 +29,9 @@ def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
     ValueError if the exponent is not a number.
     """
     check_mean(mean)
+    total = min(users * mean, available or users * mean)
     if not sizes:
-        return [mean] * users
+        return equal_parts(total, users)
     number = np.arange(1, users + 1, dtype=np.float64)
     name, _, argument = sizes.partition(":")
     match name, argument:
@@ -46,7 +49,13 @@ def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
             weights = number**-exponent
         case _:
             raise PartitionError(f"unknown sizes {sizes!r}", hint=f"use {SIZES_HELP}")
-    return [int(size) for size in _within_bounds(weights, users * mean)]
+    return [int(size) for size in _within_bounds(weights, total)]
+
+
+def equal_parts(size: int, count: int) -> list[int]:
+    """Split `size` into `count` whole numbers. The first ones are larger by one if `count` does not divide `size`."""
+    smaller, remainder = divmod(size, count)
+    return [smaller + 1] * remainder + [smaller] * (count - remainder)
 
 
 def check_mean(mean: int) -> None:
@@ -58,12 +67,14 @@ def check_mean(mean: int) -> None:
 def check_enough(count: int, users: int, per_user: int, *, own_sizes: bool = False) -> None:
     """Raise PartitionError if `count` examples are too few for all users.
 
+    `per_user` may be their average rounded up, so that no remainder has to be left out.
+
     With `own_sizes`, the dataset determines how many examples each user gets. Then `users` and `per_user` only have to
     be positive.
     """
     if users < 1 or per_user < 1:
         raise PartitionError(f"a partition needs at least one user with one example, not {users} with {per_user}")
-    if not own_sizes and users * per_user > count:
+    if not own_sizes and (users > count or per_user > math.ceil(count / users)):
         raise PartitionError(
             f"{users} users with {per_user} examples each need {users * per_user}, the dataset has {count}",
             hint=_fitting_hint(count, users, per_user),
@@ -72,7 +83,8 @@ def check_enough(count: int, users: int, per_user: int, *, own_sizes: bool = Fal
 
 def _fitting_hint(count: int, users: int, per_user: int) -> str:
     """Return a hint with the largest number of examples or of users for which `count` examples are enough."""
-    largest = {"examples_per_user": count // users, "users": count // per_user}
+    examples = math.ceil(count / users) if users <= count else 0
+    largest = {"examples_per_user": examples, "users": count // per_user}
     fitting = [f"`{key}={value}`" for key, value in largest.items() if value]
     return f"{' or '.join(fitting)} fits" if fitting else "use fewer users and fewer examples per user"
 

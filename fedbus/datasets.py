@@ -39,9 +39,7 @@ _SHOWN_SKIPPED = 3
 _INDENT = 10
 """Width of the headings, such as "classes", at the start of printed lines. The HTML table splits each line there."""
 OPTIONS = {
-    option.name: option
-    for option in options_of(Preparation).values()
-    if option.name not in ("out", "held_out", "like", "for_new_model")
+    option.name: option for option in options_of(Preparation).values() if option.name not in ("out", "held_out", "like")
 }
 """The options that ``prepare`` takes as ``**options``, by name. It declares or sets the four others itself."""
 _Function = TypeVar("_Function", bound=Callable[..., object])
@@ -127,9 +125,6 @@ def prepare(
 ) -> Dataset:
     """Convert data for a run, like ``fedbus data prepare``, whose options have the same names.
 
-    Unlike the command, it always acts as with ``--for-new-model``: without ``artifacts`` or ``like``, photos of your
-    own classes keep their colours, and get the size for a new model instead of the default model's.
-
     Findings, such as a column that gives the label away, go to the logger ``fedbus`` as warnings.
 
     Args:
@@ -161,7 +156,6 @@ def prepare(
         held_out=_source(held_out),
         default_share=HELD_OUT_SHARE,
         # Keep the colours and more pixels of photos, instead of reducing them to the bundled model's format.
-        for_new_model=True,
         **passed_on,
     )
     prepared = prepare_data(with_tables(request, owners))

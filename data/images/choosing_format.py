@@ -51,12 +51,6 @@ def oblong_format(sources: Sequence[ImageSource]) -> ImageFormat | None:
     return ImageFormat(size=as_size(height, width), channels=channels)
 
 
-def is_larger(image: ImageFormat, than: ImageFormat) -> bool:
-    """Return whether images of one format have colours or pixels that those of the other format lack."""
-    # An image takes one byte for each pixel and channel, so the quotients are numbers of pixels.
-    return image.channels > than.channels or image.bytes // image.channels > than.bytes // than.channels
-
-
 def _is_photo(height: int, width: int, channels: int) -> bool:
     """Return whether an image has the shape of a photo.
 

@@ -18,7 +18,6 @@ from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.errors import PreparationError
-from fedbus.data.image_format import PHOTO_SIZE
 from fedbus.data.splits import MIN_USERS, ROW, Split
 from fedbus.data.tables.label_spellings import LabelMarks
 from fedbus.data.tables.notation import Decimal
@@ -253,12 +252,6 @@ class Preparation(SourceOptions):
     like: Path | None = _option(
         "Earlier dataset, or its file schema.json. The new one gets its columns, classes and scaling.",
         metavar="DATASET",
-    )
-    for_new_model: bool = _option(
-        f"Keep colours and up to {PHOTO_SIZE} x {PHOTO_SIZE} pixels.",
-        "grey with 28 x 28 pixels, as the default model takes images",
-        _FOLDERS,
-        default=False,
     )
     seed: int = _option("Random seed for the order of the examples and the choice of the test set.", default=0, least=0)
     licence: str = _option("Licence of the data.", default="unknown")

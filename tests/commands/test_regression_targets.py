@@ -31,7 +31,7 @@ async def test_a_demo_estimates_prices_and_exports_a_model_that_returns_them(she
     said = await shell.run(
         *("demo", "--data", "flats/users", "--rounds", "3", "--clients", "native:1", "--out", "out"), COLUMNS="200"
     )
-    assert "180 examples: 10 users with 18 examples each (--users 10 --examples 18 --partition in-order)" in said
+    assert "180 examples: 10 users with up to 18 examples each (--users 10 --examples 18 --partition in-order)" in said
     assert "fedbus artifacts build --data flats/users -o flats/model" in said
     assert "round 3: R² 0." in said
     assert "misclassified" not in said

@@ -131,7 +131,8 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
         return tuple(_field(setting, {}) for setting in settings)
     manifest = manifest_in(basis.users)
     # The numbers of users and examples, and the partition, get defaults that suit this dataset.
-    values = partition_for(manifest).by_path() | _option_defaults(basis)
+    has_labeller = isinstance(basis, LabelledSources)
+    values = partition_for(manifest, has_labeller=has_labeller).by_path() | _option_defaults(basis)
     if isinstance(basis, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}

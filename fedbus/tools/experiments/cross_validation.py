@@ -6,6 +6,7 @@ gets its own copy of the datasets, standardised without the held-out users.
 
 from __future__ import annotations
 
+import math
 import shutil
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -19,7 +20,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
-from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset
+from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, DatasetManifest, load_dataset, write_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples, standardise
 from fedbus.data.owner_groups import Counts, Owner, counts_of, folds_of, total_of
@@ -27,7 +28,8 @@ from fedbus.data.tables.imputed_values import imputed_values, with_imputed_of
 from fedbus.data.wording import some_of
 from fedbus.tools.experiments.central import central_run
 from fedbus.tools.experiments.experiment_run import ExperimentRun, Speed, checked_run
-from fedbus.tools.run_control.data_defaults import BY_USER
+from fedbus.tools.run_control.data_defaults import BY_USER, partition_for, users_in
+from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunSources
 
@@ -139,8 +141,12 @@ def make_folds(
             header = dataset.manifest.model_copy(update={"scaling": part.scaling, "skipped": ()})
             write_dataset(fold_folder / name, header, part.entries, part.values)
         sizes = [counts[owner].total() for owner in counts.keys() - group]
-        # With BY_USER, each owner becomes one user of the run, so the run's size depends on the fold.
-        changes = _size_settings(config, original_sizes, sizes) if sources.partition == BY_USER else {}
+        changes = {}
+        if sources.partition == BY_USER:
+            # Each owner becomes one user of the run, so the run's size depends on the fold.
+            changes = _size_settings(config, original_sizes, sizes)
+        elif config.users * config.images_per_user >= len(dataset):
+            changes = _size_for_all(config, sources.partition, manifest_in(fold_folder / USERS))
         # With held_out=None, the run finds its held-out dataset beside that of the users.
         made_folds.append(fold_of(number, group, replace(sources, users=fold_folder / USERS, held_out=None), **changes))
         progress(number, len(groups))
@@ -153,6 +159,15 @@ def _check_disk(folder: Path, folds: int, examples: Examples) -> None:
         raise PartitionError(
             f"{folds} folds need {needed / 1e9:,.1f} GB in {folder.parent}", hint="use fewer folds, or set TMPDIR"
         )
+
+
+def _size_for_all(config: RunConfig, scheme: str, fold: DatasetManifest) -> dict[str, int]:
+    """Return the settings with which a fold uses all its examples, in a scheme that mixes or groups their owners."""
+    name, _, owners_per_user = scheme.partition(":")
+    users = config.users
+    if name == BY_USER:
+        users = math.ceil(len(users_in(fold)) / int(owners_per_user))
+    return {"users": users, "images_per_user": partition_for(fold, users=users, partition=scheme).examples}
 
 
 def _size_settings(config: RunConfig, original_sizes: Sequence[int], sizes: Sequence[int]) -> dict[str, int]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -15,11 +16,13 @@ from fedbus.tools.run_control.run_sources import RunSources
 PARTITION_PATHS = ("users", "images_per_user", "sources.partition")
 """The settings of a run that decide on its partition, in the order of the fields of ``PartitionChoice``."""
 DEFAULT_USERS, DEFAULT_EXAMPLES = (all_settings()[path].default for path in PARTITION_PATHS[:2])
-"""Number of users and examples per user if the dataset is large enough."""
+"""Number of users if the dataset is large enough, and their examples if a run does not use all."""
 FEW_USERS = 10
 """Smallest number of users for a small dataset. With fewer, a run would hardly show how federated learning works."""
 _MOST_LARGE_USERS = 20
 """Up to so many users with more than the default examples send class sums that give exactly the pooled head."""
+_MANY_OWNERS = 1_000
+"""Number of owners above which a user gets the examples of several. With one user each, a round would take minutes."""
 BY_USER = "by-user"
 
 
@@ -31,9 +34,8 @@ class PartitionChoice(NamedTuple):
     partition: str
 
     def __str__(self) -> str:
-        count = f"up to {self.examples}" if self.partition == BY_USER else f"{self.examples}"
         options = f"`users={self.users}` `examples_per_user={self.examples}` `sources.partition={self.partition}`"
-        return f"{number_of(self.users, 'users', commas=False)} with {count} examples each ({options})"
+        return f"{number_of(self.users, 'users', commas=False)} with up to {self.examples} examples each ({options})"
 
     def by_path(self) -> dict[str, Any]:
         """Return the three values by the paths of their settings."""
@@ -41,37 +43,61 @@ class PartitionChoice(NamedTuple):
 
 
 def partition_for(
-    dataset: DatasetManifest, *, users: int | None = None, examples: int | None = None, partition: str | None = None
+    dataset: DatasetManifest,
+    *,
+    users: int | None = None,
+    examples: int | None = None,
+    partition: str | None = None,
+    has_labeller: bool = False,
 ) -> PartitionChoice:
-    """Return a partition that the dataset has enough examples for. Arguments that are not None are kept.
+    """Return a partition that uses all examples. Arguments that are not None are kept, and may leave some out.
 
-    If the dataset names the owner of each example, users keep their own examples. Otherwise, the defaults are used,
-    with fewer users for a small dataset.
+    If the dataset names the owner of each example, users keep their own examples.
+
+    Args:
+        has_labeller: whether each label costs money or time. The run then has at most the default size.
     """
     total = len(dataset.entries)
+    uses_all = examples is None and not has_labeller
     owned = Counter(entry.user for entry in dataset.entries)
     has_owners = None not in owned and len(owned) > 1
     if has_owners and partition in (None, BY_USER):
+        if uses_all and not (users or partition) and len(owned) > _MANY_OWNERS:
+            return _grouped_owners(owned)
         # With ``by-user``, the number of examples is an upper limit, so it is chosen to fit the largest owner.
         largest = min(max(owned.values()), MAX_EXAMPLES_PER_USER)
-        return PartitionChoice(users or min(len(owned), DEFAULT_USERS), examples or largest, BY_USER)
+        most_users = MAX_USERS if uses_all else DEFAULT_USERS
+        return PartitionChoice(users or min(len(owned), most_users), examples or largest, BY_USER)
     # For a small dataset, the number of users shrinks first, down to ``FEW_USERS``, and then the examples of each.
-    examples = examples or min(DEFAULT_EXAMPLES, max(1, total // (users or FEW_USERS)))
-    users = users or min(DEFAULT_USERS, max(1, total // examples))
-    return PartitionChoice(users, examples, partition or RunSources.partition)
+    usual_examples = examples or min(DEFAULT_EXAMPLES, max(1, total // (users or FEW_USERS)))
+    usual_users = min(DEFAULT_USERS, max(1, total // usual_examples))
+    scheme = partition or RunSources.partition
+    if not uses_all:
+        return PartitionChoice(users or usual_users, usual_examples, scheme)
+    users = users or max(usual_users, math.ceil(total / MAX_EXAMPLES_PER_USER))
+    # In the other schemes with owners, the number of examples is an upper limit too.
+    needed = total if scheme.startswith("by-") else math.ceil(total / users)
+    return PartitionChoice(users, min(max(1, needed), MAX_EXAMPLES_PER_USER), scheme)
+
+
+def _grouped_owners(owned: Counter[str | None]) -> PartitionChoice:
+    """Return a partition that gives each user the examples of several owners. ``owned`` has the number of each."""
+    sizes = [owned[name] for name in sorted(owned, key=str)]
+    fitting = max(1, MAX_EXAMPLES_PER_USER // max(sizes))
+    per_user = min(math.ceil(len(sizes) / DEFAULT_USERS), fitting)
+    groups = [sum(sizes[first : first + per_user]) for first in range(0, len(sizes), per_user)]
+    return PartitionChoice(len(groups), min(max(groups), MAX_EXAMPLES_PER_USER), f"{BY_USER}:{per_user}")
 
 
 def partition_of_all(dataset: DatasetManifest, partition: str | None = None) -> PartitionChoice:
-    """Return a partition that uses nearly all examples, as a new head needs. Only a remainder is left over."""
+    """Return a partition of all examples among few large users, as class sums need for an exact head."""
     usual = partition_for(dataset, partition=partition)
-    if usual.partition == BY_USER and (owners := users_in(dataset)):
-        return usual._replace(users=min(len(owners), MAX_USERS))
+    if usual.partition.startswith(BY_USER):
+        return usual
     total = len(dataset.entries)
     large_users = total // (DEFAULT_EXAMPLES + 1)
-    most = min(max(large_users, FEW_USERS), _MOST_LARGE_USERS, total)
-    # All users get equally many examples. Of equal remainders, the first wins, which has the most users.
-    users = min(range(most, most // 2, -1), key=lambda count: total % count)
-    return usual._replace(users=users, examples=min(total // users, MAX_EXAMPLES_PER_USER))
+    users = min(max(large_users, FEW_USERS), _MOST_LARGE_USERS, total)
+    return partition_for(dataset, users=users, partition=partition)
 
 
 def users_in(dataset: DatasetManifest) -> set[str]:

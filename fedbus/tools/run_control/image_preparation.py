@@ -1,7 +1,7 @@
 """Write images as datasets.
 
-Images may not fit into memory, so they are passed around unopened. Unless the request names a model, they usually get
-the format of the *default model* that comes with fedbus.
+Images may not fit into memory, so they are passed around unopened. Unless the request names a model, they keep their
+colours, and a model is built for them later.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from fedbus.data.dataset import MANIFEST_NAME, MAX_SOURCE, Dataset, DatasetManif
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples
 from fedbus.data.findings import COPY_OF, MAX_FINDINGS
-from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
-from fedbus.data.images.choosing_format import is_larger, oblong_format, photo_format
+from fedbus.data.image_format import GreyRange, Resizing
+from fedbus.data.images.choosing_format import oblong_format, photo_format
 from fedbus.data.images.decoding import read_image
 from fedbus.data.images.held_out_copies import find_held_out_copies, finding_of_copies
 from fedbus.data.images.image_sources import ImageSource, labelled_as, origin_of
@@ -54,9 +54,8 @@ def prepare_images(
         note: receives sentences for the operator on what was held out or removed.
     """
     sources, *separate_held_out = contents
-    suggested_format = None
     if earlier is None:
-        target, suggested_format = _new_target(request, [source for part in contents for source in part])
+        target = _target(request, [source for part in contents for source in part])
     else:
         target = _target_like(earlier, request)
     # The target has no classes if neither a model nor an earlier dataset prescribes them. The labels then decide.
@@ -83,7 +82,7 @@ def prepare_images(
         parts[1] = _without_copies(parts[1], copies)
         # The users' dataset is written first, and must not be replaced if the held-out one then fails.
         check_readable(parts[1], target)
-    return replace(_write_images(parts, request, target, progress, copies), suitable=suggested_format)
+    return _write_images(parts, request, target, progress, copies)
 
 
 def prepare_sources(sources: Sequence[ImageSource], request: Preparation, progress: Progress) -> PreparedData:
@@ -92,31 +91,17 @@ def prepare_sources(sources: Sequence[ImageSource], request: Preparation, progre
 
 
 def _target(request: Preparation, sources: Sequence[ImageSource]) -> Target:
-    """Return the input format of the request's model, or else that of the default model."""
+    """Return the input format of the request's model, or else the format that suits the images."""
     expected = read_model_input(request.model or DEFAULT_ARTIFACTS)
-    # If the data have exactly the classes of the default model, they get the model's order of classes. The default
-    # model can then train on them.
-    has_classes = request.model is not None or {*labels_in(sources)} == {*expected.classes}
-    classes = expected.classes if has_classes else None
-    return Target(expected.image, expected.resizing, classes, dataset_name(request), request.licence)
-
-
-def _new_target(request: Preparation, sources: Sequence[ImageSource]) -> tuple[Target, ImageFormat | None]:
-    """Choose the target for data without an earlier dataset.
-
-    The second result is a larger format to suggest, if the images lose colours or pixels to fit the default model.
-    """
-    target = _target(request, sources)
-    if request.model is not None or target.classes is not None:
-        # The images are for a named model, or have the classes of the default model. That model sets the format.
-        return target, None
+    of_model = Target(expected.image, expected.resizing, expected.classes, dataset_name(request), request.licence)
+    if request.model is not None:
+        return of_model
     # Images that all have one oblong shape, such as spectrograms, keep it, because a square would blur the longer axis.
-    oblong = oblong_format(sources)
-    natural = oblong or photo_format(sources)
-    # With ``for_new_model``, a model will be built for these images, so they can keep the format that suits them.
-    if oblong is not None or request.for_new_model:
-        return replace(target, image=natural, resizing=Resizing()), None
-    return target, natural if is_larger(natural, target.image) else None
+    natural = oblong_format(sources) or photo_format(sources)
+    # The default model has already learned its own classes, but only from grey images.
+    if {*labels_in(sources)} == {*expected.classes} and natural.channels == expected.image.channels:
+        return of_model
+    return replace(of_model, image=natural, resizing=Resizing(), classes=None)
 
 
 def _target_like(earlier: EarlierDataset, request: Preparation) -> Target:

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, DatasetManifest, check_dataset_outputs, remove_dataset
-from fedbus.data.image_format import ImageFormat
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.tables.table import Table
 
@@ -20,14 +19,12 @@ from fedbus.data.tables.table import Table
 class PreparedData:
     """Datasets that were written: that of the users, followed by the held-out one if there is one.
 
-    `notes` are plain sentences about what was guessed, merged, skipped or left out. `suitable` is set if images lost
-    colours or pixels to fit the default model. It is the larger format that `Preparation.for_new_model` would keep.
+    `notes` are plain sentences about what was guessed, merged, skipped or left out.
     """
 
     folders: tuple[Path, ...]
     manifests: tuple[DatasetManifest, ...]
     notes: tuple[str, ...]
-    suitable: ImageFormat | None = None
 
     @property
     def datasets(self) -> tuple[Dataset, ...]:

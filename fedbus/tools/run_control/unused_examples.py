@@ -8,15 +8,12 @@ from __future__ import annotations
 from functools import lru_cache
 from pathlib import Path
 
-from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, Dataset
-from fedbus.data.partition import Partition, by_user, partition
+from fedbus.data.partition import Partition, partition
 from fedbus.data.wording import listed
-from fedbus.tools.run_control.data_defaults import BY_USER, PartitionChoice, partition_for, users_in
+from fedbus.tools.run_control.data_defaults import BY_USER, PartitionChoice, partition_for
 from fedbus.tools.run_control.manifest_cache import manifest_in
 
-_MANY_OWNERS = 1_000
-"""Number of owners above which the advice is to group them. With one user for each, a round would take minutes."""
 _SHOWN_LABELS = 3
 """Labels that a sentence names, so that it stays short."""
 
@@ -57,34 +54,17 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: PartitionChoice,
     labels_are_classes = not (manifest.has_windows or manifest.continuous_label)
     if used and labels_are_classes and lost_labels:
         text += f", and none with the label {listed(lost_labels, _SHOWN_LABELS)}"
-    return f"{text}; to use more, {_remedy(dataset, chosen, uses_any=bool(used))}."
+    return f"{text}; to use more, {_remedy(dataset, chosen)}."
 
 
-def _remedy(dataset: Dataset, chosen: PartitionChoice, *, uses_any: bool) -> str:
-    """Return advice on settings that use more examples. ``uses_any`` is false if the users get none at all."""
-    if chosen.partition == BY_USER:
-        owners = len(users_in(dataset.manifest))
-        owners_per_user = owners // chosen.users if chosen.users else 0
-        if owners > _MANY_OWNERS and owners_per_user > 1:
-            return _group_owners(dataset, chosen.users, owners_per_user)
-        larger = partition_for(dataset.manifest, users=owners, partition=BY_USER)
-    elif chosen.partition.startswith("by-") or not uses_any:
-        # In the other schemes with owners, users differ in size. The average would cut off the large ones, so the
-        # advice names no numbers.
-        larger = chosen
-    else:
-        larger = chosen._replace(examples=min(len(dataset) // chosen.users, MAX_EXAMPLES_PER_USER))
+def _remedy(dataset: Dataset, chosen: PartitionChoice) -> str:
+    """Return advice on settings that use more examples."""
+    has_owners = chosen.partition.startswith("by-")
+    users = None if has_owners else chosen.users
+    larger = partition_for(dataset.manifest, users=users, partition=chosen.partition)
     settings = []
-    if larger.users > chosen.users:
+    if chosen.partition == BY_USER and larger.users > chosen.users:
         settings.append(f"`users={larger.users}`")
-    if larger.examples > chosen.examples:
+    if chosen.users and larger.examples > chosen.examples:
         settings.append(f"`examples_per_user={larger.examples}`")
     return f"set {' and '.join(settings)}" if settings else "change `users` and `examples_per_user`"
-
-
-def _group_owners(dataset: Dataset, users: int, owners_per_user: int) -> str:
-    """Return the advice to give each user the examples of several owners."""
-    groups = by_user(dataset, owners_per_user=owners_per_user)
-    largest = min(max(map(len, groups)), MAX_EXAMPLES_PER_USER)
-    settings = f"`sources.partition={BY_USER}:{owners_per_user}`, `users={users}` and `examples_per_user={largest}`"
-    return f"give each user those of {owners_per_user:,} owners: set {settings}"

@@ -74,9 +74,7 @@ def prepare_raw(
         artifacts = _build_for(preparation, model, listener, has_labels=has_labels)
         if not has_labels:
             preparation = _with_sorted_test_part(preparation, artifacts)
-    # Without a pretrained model, one will be built to suit the data. `for_new_model` then keeps the photos' colours,
-    # instead of reducing them to the small grey images of the bundled model.
-    preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE, for_new_model=model is None)
+    preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE)
     with listener.reading(preparation) as progress:
         try:
             data = prepare_data(preparation, progress=progress)

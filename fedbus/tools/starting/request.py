@@ -23,9 +23,9 @@ class Conventions:
     They cannot be unified, because existing scripts and run files must keep giving the same runs.
 
     Attributes:
-        prefers_default_partition: the partition is normally adapted to a prepared dataset. With this flag, it keeps its
-            default if the request names the artifacts of a model, or if the dataset suits the model that comes with
-            fedbus and has enough examples.
+        prefers_default_partition: the partition is normally adapted to a prepared dataset. With this flag, a request
+            with a labeller or a number of examples keeps the default one if it names the artifacts of a model, or if
+            the dataset suits the model that comes with fedbus and has enough examples.
         converts_counts: numbers are converted from the way in which people count. ``users`` may include users who are
             held out for evaluation, and does not include those at edges.
             A quorum above 1 is a number of updates, and not a fraction.

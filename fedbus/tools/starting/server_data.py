@@ -24,7 +24,7 @@ from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec, R
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.dataset import MANIFEST_NAME, load_dataset
@@ -114,8 +114,10 @@ class ServerData:
         is_dataset = (data / MANIFEST_NAME).is_file()
 
         # The partition is normally adapted to the dataset. Run files and the dashboard prefer the default one instead,
-        # so that existing run files give the same runs as before.
-        if request.conventions.prefers_default_partition and not is_fit and request.source(fields.CODE) is None:
+        # unless it would leave out examples that cost nothing.
+        has_size = fields.EXAMPLES_PER_USER in draft or _has_labeller(draft) or is_sample(data)
+        prefers_default = request.conventions.prefers_default_partition and (has_size or not is_dataset)
+        if prefers_default and not is_fit and request.source(fields.CODE) is None:
             if has_model or not is_dataset:
                 return request
             artifacts = self._artifacts_once(draft, data)
@@ -200,7 +202,9 @@ class ServerData:
         if fields.CLASSES in draft and users is None and examples is None:
             chosen = partition_of_all(dataset, scheme)
         else:
-            chosen = partition_for(dataset, users=users, examples=examples, partition=scheme)
+            chosen = partition_for(
+                dataset, users=users, examples=examples, partition=scheme, has_labeller=_has_labeller(draft)
+            )
         # In these schemes, each person in the data is a user. With ``converts_counts``, the requested number of users
         # may include the persons who were held out, and who therefore cannot train.
         if request.conventions.converts_counts and chosen.partition in (BY_USER, "by-folder"):
@@ -279,6 +283,10 @@ def _with_artifacts(request: RunRequest, artifacts: Path) -> RunRequest:
     # Relative paths in the settings start at the request's folder.
     path = artifacts if request.folder == Path() else artifacts.absolute()
     return request.changed(fields.ARTIFACTS.to(path))
+
+
+def _has_labeller(draft: Draft) -> bool:
+    return draft.written(fields.LABELLER) not in (None, "truth")
 
 
 def _needed_examples(draft: Draft) -> int:

@@ -235,7 +235,7 @@ def test_the_command_for_a_form_starts_the_same_run(monkeypatch: pytest.MonkeyPa
 
 
 def test_too_many_users_for_the_dataset_are_reported_by_field() -> None:
-    problems = read_form({"users": "101", "images_per_user": "20"}).problems
-    assert problems == {"users": "101 users with 20 examples each need 2020, the dataset has 2000"}
+    problems = read_form({"users": "106", "images_per_user": "20"}).problems
+    assert problems == {"users": "106 users with 20 examples each need 2120, the dataset has 2000"}
     assert read_form({"users": "100", "images_per_user": "20"}).run is not None
     assert read_form({"rounds": "ten"}).problems == {"rounds": "it is not a whole number"}

@@ -76,10 +76,11 @@ def test_users_have_the_requested_number_of_examples_without_overlap(
 
 @pytest.mark.parametrize("scheme", ["in-order", "iid", "dirichlet:0.3", "pathological:2", "shards:2", "iid+linear"])
 def test_a_dataset_that_is_too_small_is_rejected_with_a_hint(scheme: str) -> None:
-    with pytest.raises(PartitionError, match="need 2001") as caught:
-        partition(SAMPLE, 3, 667, scheme, seed=0)
-    assert caught.value.hint == "`examples_per_user=666` or `users=2` fits"
-    assert partition(SAMPLE, 3, 666, scheme, seed=0)
+    with pytest.raises(PartitionError, match="need 2004") as caught:
+        partition(SAMPLE, 3, 668, scheme, seed=0)
+    assert caught.value.hint == "`examples_per_user=667` or `users=2` fits"
+    owned = partition(SAMPLE, 3, 667, scheme, seed=0)
+    assert sorted(index for indices in owned for index in indices) == [*range(2000)]
     assert partition(SAMPLE, 2, 667, scheme, seed=0)
     with pytest.raises(PartitionError, match="at least one user"):
         partition(SAMPLE, 0, 5, scheme, seed=0)

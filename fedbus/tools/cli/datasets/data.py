@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from dataclasses import MISSING, replace
+from dataclasses import MISSING
 from pathlib import Path
 from typing import Annotated, Any, get_args
 
@@ -15,7 +15,7 @@ import typer
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.model_input import read_model_input
-from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
+from fedbus.data.dataset import HELD_OUT, USERS, DatasetManifest, load_dataset
 from fedbus.data.fashion_mnist import DEFAULT_SOURCE
 from fedbus.data.images import json_files
 from fedbus.data.preparing.options import Option, Preparation, options_of
@@ -104,39 +104,26 @@ def prepare(
     request = Preparation(source, held_out=_fraction_or_source(held_out), **chosen)
     # Both a model (--artifacts) and an earlier dataset (--like) prescribe the format of the examples.
     is_format_open = request.model is None and request.like is None
-    if request.for_new_model and not is_format_open:
-        raise typer.BadParameter(
-            "--for-new-model lets fedbus choose the format of images, but "
-            f"{'--artifacts' if request.model is not None else '--like'} sets it; leave out one of them"
-        )
     with progress_of_steps() as show:
         prepared = prepare_data(request, progress=show)
     print_prepared(prepared)
     # The training data come first, before any held-out dataset.
     manifest = prepared.manifests[0]
-    if request.for_new_model and manifest.image is None:
-        print_line("--for-new-model applies only to images, so it had no effect")
-        request = replace(request, for_new_model=False)
     if is_format_open:
         suggest_training(request, prepared)
         if manifest.image is not None:
-            _suggest_image_model(request, manifest.classes, prepared.folders[0])
+            _suggest_image_model(request, manifest, prepared.folders[0])
     if len(manifest.classes) < 2:
         print_line(f"training needs at least two classes; this dataset has {len(manifest.classes)}")
 
 
-def _suggest_image_model(request: Preparation, classes: tuple[str, ...], folder: Path) -> None:
-    """Print that the default model has these classes, or else how to build a large model for them."""
-    if classes != read_model_input(DEFAULT_ARTIFACTS).classes:
-        if len(classes) > 1:
-            suggest_build(request, folder)
-    elif request.for_new_model:
-        print_line(
-            "the default model can train on this dataset, so its images have the format of this model in spite of "
-            "--for-new-model; to prepare it for another model, pass --artifacts DIR"
-        )
-    else:
+def _suggest_image_model(request: Preparation, manifest: DatasetManifest, folder: Path) -> None:
+    """Print that the default model takes these images, or else how to build a large model for them."""
+    default = read_model_input(DEFAULT_ARTIFACTS)
+    if (manifest.image, manifest.classes) == (default.image, default.classes):
         print_line("the default model can train on this dataset; to prepare it for another model, add --artifacts DIR")
+    elif len(manifest.classes) > 1:
+        suggest_build(request, folder)
 
 
 @app.command()

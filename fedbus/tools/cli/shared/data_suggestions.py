@@ -8,7 +8,6 @@ from pathlib import Path
 
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import USERS
-from fedbus.data.image_format import ImageFormat
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
 from fedbus.tools.cli.shared.data_messages import print_line
 from fedbus.tools.run_control.prepared_data import PreparedData
@@ -21,30 +20,17 @@ SUGGESTED_FOLDER = "vit-head"
 def suggest_training(request: Preparation, prepared: PreparedData) -> None:
     """Print the command that trains on a dataset.
 
-    A command that prepares the data again comes first in two cases: no examples are held out, or the images lost
-    colours or pixels that a new model could use. In the second case, ``prepared.suitable`` is the larger format.
+    If no examples are held out, a command that prepares the data again comes first.
 
     No training is suggested for data without labels, with fewer than two classes, or with windows of running text for
     a language model.
     """
     manifest = prepared.manifests[0]
-    suitable = prepared.suitable
     has_held_out = len(prepared.folders) > 1
     is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and labels_in(manifest.entries)
-    if suitable is not None and manifest.image is not None:
-        print_line(
-            f"These images were reduced to {_described(manifest.image)}, as the default model takes them. To keep "
-            f"{_described(suitable)} for a new model:"
-        )
-        held_out = request.held_out or None
-        if held_out is None and is_trainable and not has_held_out:
-            held_out = HELD_OUT_SHARE
-        print_line(f"  {prepare_command(replace(request, held_out=held_out, for_new_model=True))}")
     if not is_trainable:
         return
-    if suitable is not None:
-        print_line("Then train on them:")
-    elif not has_held_out:
+    if not has_held_out:
         print_line("To train on these data, hold out a test set:")
         print_line(f"  {prepare_command(replace(request, held_out=HELD_OUT_SHARE))}")
     else:
@@ -52,16 +38,12 @@ def suggest_training(request: Preparation, prepared: PreparedData) -> None:
     print_line(f"  {shlex.join(['fedbus', 'demo', '--data', str(request.out / USERS)])}")
 
 
-def _described(image: ImageFormat) -> str:
-    return f"{image.width} x {image.height} {'grey pixels' if image.channels == 1 else 'pixels in colour'}"
-
-
 def suggest_build(request: Preparation, dataset: Path) -> None:
     """Print the commands that build a large model for the classes of images, and prepare the images for it."""
     users = shlex.quote(str(dataset))
     print_line("To train a large model instead, build it for these classes, and prepare the images again for it:")
     print_line(f"  fedbus artifacts build --model {DEFAULT_MODEL} --train head --labels {users} -o {SUGGESTED_FOLDER}")
-    print_line(f"  {prepare_command(replace(request, model=Path(SUGGESTED_FOLDER), for_new_model=False))}")
+    print_line(f"  {prepare_command(replace(request, model=Path(SUGGESTED_FOLDER)))}")
 
     # The users' dataset is a subfolder of `out` only if examples are held out, which the demo needs.
     if request.out != dataset:

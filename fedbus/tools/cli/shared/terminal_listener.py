@@ -107,7 +107,5 @@ class TerminalListener(PreparationListener):
 
 def _command_by_hand(preparation: Preparation) -> str:
     """Return the ``fedbus data prepare`` command that repeats a preparation, with the placeholder DIR as output."""
-    # ``for_new_model`` keeps the size and the colours of photos. It is dropped unless the source is a folder.
-    for_new_model = preparation.for_new_model and Path(str(preparation.source)).is_dir()
     held_out = preparation.held_out or HELD_OUT_SHARE
-    return prepare_command(replace(preparation, out=Path("DIR"), held_out=held_out, for_new_model=for_new_model))
+    return prepare_command(replace(preparation, out=Path("DIR"), held_out=held_out))

@@ -14,7 +14,6 @@ from typing import Annotated
 import typer
 from pydantic import TypeAdapter, ValidationError
 
-from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE, dashboard_url, shared_connection
 from fedbus.agents.runtime.location import EDGE_FILE, SEEN_BY_EDGES
 from fedbus.agents.runtime.settings import SiteSettings, variable
@@ -32,7 +31,7 @@ from fedbus.tools.cli.shared.console import console, print_notice
 from fedbus.tools.cli.shared.interruption import until_interrupted
 from fedbus.tools.cli.shared.options import option_of
 from fedbus.tools.cli.shared.shared_options import Clients, DashboardHost, Threads
-from fedbus.tools.run_control.data_defaults import PartitionChoice
+from fedbus.tools.run_control.data_defaults import partition_for
 from fedbus.tools.run_control.edge_setup import make_edge
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.unused_examples import describe_unused
@@ -67,19 +66,20 @@ def prepare(
     users: Annotated[
         int, typer.Option("--users", min=1, max=100_000, help="Number of users to partition the examples across.")
     ] = 10,
-    examples: Annotated[int, option_of("images_per_user")] = all_settings()["images_per_user"].default,
+    examples: Annotated[int | None, option_of("images_per_user", default_text="enough for all")] = None,
     scheme: Annotated[str, option_of("sources.partition")] = RunSources.partition,
     seed: Annotated[int, option_of("seed", help="Random seed. The same seed gives the same result.")] = 0,
 ) -> None:
     """Partition a dataset across the users of an edge site, and write the file site.json for the hub."""
     loaded = load_dataset(dataset)
-    owned = partition(loaded, users, examples, scheme, seed=seed)
+    chosen = partition_for(loaded.manifest, users=users, examples=examples, partition=scheme)
+    owned = partition(loaded, *chosen, seed=seed)
     edge = make_edge(name, loaded, owned, out)
     user_count = number_of(len(edge.users), "users", commas=False)
     counts = f"{user_count} with {number_of(edge.examples, 'examples', commas=False)} in all"
     console.print(f"{name}: {counts}, which stay in {out}", soft_wrap=True)
     if edge.unused:
-        print_notice(spelled(describe_unused(loaded, owned, PartitionChoice(users, examples, scheme), "The site")))
+        print_notice(spelled(describe_unused(loaded, owned, chosen, "The site")))
     console.print(f"copy {out / EDGE_FILE} to the hub, and start a run there with --site {EDGE_FILE}", soft_wrap=True)
 
 

@@ -28,11 +28,15 @@ def write(folder: Path, owners: list[str | None]) -> Dataset:
 @pytest.mark.parametrize(
     ("owners", "given", "expected"),
     [
-        ([None] * 2500, {}, (100, 20, "in-order")),
-        ([None] * 243, {}, (12, 20, "in-order")),
-        ([None] * 45, {}, (11, 4, "in-order")),
+        ([None] * 2550, {}, (100, 26, "in-order")),
+        ([None] * 2550, {"has_labeller": True}, (100, 20, "in-order")),
+        ([None] * 2550, {"examples": 5}, (100, 5, "in-order")),
+        ([f"p{row // 2}" for row in range(300)], {}, (150, 2, "by-user")),
+        ([f"p{row // 2}" for row in range(2100)], {}, (96, 22, "by-user:11")),
+        ([None] * 243, {}, (12, 21, "in-order")),
+        ([None] * 45, {}, (11, 5, "in-order")),
         ([None] * 3, {}, (3, 1, "in-order")),
-        ([None] * 243, {"users": 50}, (50, 4, "in-order")),
+        ([None] * 243, {"users": 50}, (50, 5, "in-order")),
         ([None] * 243, {"examples": 80, "partition": "iid"}, (3, 80, "iid")),
         (["a"] * 7 + ["b"] * 3 + ["c"], {}, (3, 7, "by-user")),
         (["a"] * 7 + ["b"] * 3 + ["c"], {"users": 2, "examples": 5}, (2, 5, "by-user")),
@@ -47,7 +51,10 @@ def test_the_chosen_partition_is_possible(
     data = write(tmp_path, owners)
     chosen = partition_for(data.manifest, **given)
     assert chosen == expected
-    assert len(partition(data, *chosen, seed=0)) == chosen.users
+    owned = partition(data, *chosen, seed=0)
+    assert len(owned) == chosen.users
+    if not given.keys() & {"examples", "has_labeller"}:
+        assert sum(map(len, owned)) == len(owners)
 
 
 def test_the_choice_is_shown_with_its_options() -> None:

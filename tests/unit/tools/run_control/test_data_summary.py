@@ -18,7 +18,7 @@ from fedbus.tools.run_control.data_summary import PREVIEW_SIZE, DataSummary, sum
 
 
 def summary_of(source: Path, out: Path, **options: Any) -> DataSummary:
-    prepared = prepare_data(Preparation(source, out, **options, held_out=0.2, for_new_model=True))
+    prepared = prepare_data(Preparation(source, out, **options, held_out=0.2))
     return summarise(source.name, *map(load_dataset, prepared.folders), prepared.notes)
 
 

@@ -56,7 +56,5 @@ def test_spectrograms_keep_their_shape_without_a_model(tmp_path: Path) -> None:
     for label in ("high", "low"):
         (tmp_path / "in" / label).mkdir(parents=True)
         sources_of(tmp_path / "in" / label, (12, 24), (12, 24), mode="RGB")
-    for for_new_model in (False, True):
-        request = Preparation(tmp_path / "in", tmp_path / "out", for_new_model=for_new_model)
-        (manifest,) = prepare_data(request).manifests
-        assert manifest.image == ImageFormat(size=(12, 24), channels=3)
+    (manifest,) = prepare_data(Preparation(tmp_path / "in", tmp_path / "out")).manifests
+    assert manifest.image == ImageFormat(size=(12, 24), channels=3)

@@ -238,10 +238,10 @@ def test_a_wrong_combination_is_refused_before_any_work(
 
 
 @pytest.mark.parametrize("total", [1, 7, 39, 211, 419, 1_777])
-def test_nearly_all_photos_are_used(total: int) -> None:
+def test_all_photos_are_used(total: int) -> None:
     sample = manifest_in(DEFAULT_USERS_DATA)
     users, examples, _ = partition_of_all(sample.model_copy(update={"entries": sample.entries[:total]}))
-    assert total - 3 <= users * examples <= total
+    assert users * (examples - 1) < total <= users * examples
 
 
 def test_the_innermost_folder_with_a_known_name_is_the_class() -> None:

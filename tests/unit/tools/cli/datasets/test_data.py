@@ -54,8 +54,7 @@ def test_who_has_other_classes_than_the_default_model_is_told_commands_that_run(
     for seed, name in enumerate(("spoon", "fork", "knife", "cup")):
         save(picture(seed), tmp_path / "the kitchen" / name / "1.jpg")
     result = run("prepare", tmp_path / "the kitchen", "-o", tmp_path / "out", "--held-out", 0.25)
-    coloured, _, build, again, _ = (parsed(line) for line in result.stdout.splitlines() if line.startswith("  fedbus"))
-    assert (coloured["held_out"], coloured["for_new_model"], again["for_new_model"]) == ("0.25", True, False)
+    _, build, again, _ = (parsed(line) for line in result.stdout.splitlines() if line.startswith("  fedbus"))
     assert build["labels"] == tmp_path / "out" / "users"
     assert (again["source"], again["held_out"], again["model"]) == (
         tmp_path / "the kitchen",
@@ -64,27 +63,15 @@ def test_who_has_other_classes_than_the_default_model_is_told_commands_that_run(
     )
 
 
-def test_an_option_for_new_models_is_refused_with_a_given_format_and_noted_for_tables(tmp_path: Path) -> None:
-    (tmp_path / "a.csv").write_text("a,y\n" + "1,2\n3,4\n" * 9)
-    command = ("prepare", tmp_path / "a.csv", "-o", tmp_path / "out", "--for-new-model")
-    for option in ("--artifacts", "--like"):
-        refused = run(*command, option, DEFAULT_ARTIFACTS)
-        assert refused.exit_code == 2
-        assert f"but {option} sets it" in refused.stderr
-    assert not (tmp_path / "out").exists()
-    printed = run(*command).stdout
-    assert "--for-new-model applies only to images" in printed
-    assert not [line for line in printed.splitlines() if line.startswith("  fedbus") and "new-model" in line]
-
-
-def test_images_with_the_classes_of_the_default_model_keep_its_format(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("mode", "shape"), [("L", "28x28x1"), ("RGB", "64x64x3")])
+def test_only_grey_images_with_the_classes_of_the_default_model_get_its_format(
+    mode: str, shape: str, tmp_path: Path
+) -> None:
     for at, name in enumerate(load_dataset(USERS).classes):
-        save(picture(at), tmp_path / "in" / name / "1.jpg")
-    for options in ((), ("--for-new-model",)):
-        result = run("prepare", tmp_path / "in", "-o", tmp_path / "out", *options)
-        assert "10 images of 28x28x1" in result.stdout
-        assert "the default model can train on this dataset" in result.stdout
-        assert ("in spite of --for-new-model" in result.stdout) == bool(options)
+        save(picture(at).convert(mode), tmp_path / "in" / name / "1.jpg")
+    result = run("prepare", tmp_path / "in", "-o", tmp_path / "out")
+    assert f"10 images of {shape}" in result.stdout
+    assert ("the default model can train on this dataset" in result.stdout) == (mode == "L")
 
 
 def test_a_folder_for_validation_is_held_out_if_there_is_no_test_part(tmp_path: Path) -> None:
@@ -107,7 +94,7 @@ def parsed(line: str) -> dict[str, Any]:
 def test_classes_of_the_default_model_come_in_its_order(tmp_path: Path) -> None:
     known = load_dataset(USERS).classes
     for at, name in enumerate(known):
-        save(picture(at), tmp_path / "in" / name / "1.jpg")
+        save(picture(at).convert("L"), tmp_path / "in" / name / "1.jpg")
     run("prepare", tmp_path / "in", "-o", tmp_path / "out")
     made = load_dataset(tmp_path / "out")
     assert made.classes == known != tuple(sorted(known))
@@ -138,7 +125,7 @@ def test_prepare_says_how_to_add_labels_to_images_without_any(tmp_path: Path) ->
     for seed in (1, 2):
         save(picture(seed), tmp_path / "in" / f"{seed}.jpg")
     result = run("prepare", tmp_path / "in", "-o", tmp_path / "out")
-    assert "2 images of 28x28x1, without labels. To add labels, use a folder for each class" in result.stdout
+    assert "2 images of 64x64x3, without labels. To add labels, use a folder for each class" in result.stdout
 
 
 def test_a_table_becomes_vectors_that_belong_to_its_users(tmp_path: Path) -> None:
@@ -255,7 +242,7 @@ def test_partition_prints_draws_and_writes_who_has_what(tmp_path: Path) -> None:
 
 
 def test_partition_of_too_few_images_is_refused() -> None:
-    assert isinstance(run("partition", USERS, "--users", 101).exception, PartitionError)
+    assert isinstance(run("partition", USERS, "--users", 106).exception, PartitionError)
 
 
 def test_export_and_import_give_the_same_images_and_labels(tmp_path: Path) -> None:

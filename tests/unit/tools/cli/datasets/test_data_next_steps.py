@@ -29,7 +29,7 @@ def save_photos() -> None:
         save(picture(at), Path("my photos") / ("spoon", "fork")[at % 2] / f"{at}.jpg")
 
 
-@pytest.mark.parametrize("options", ["", " --held-out 0.25", " --held-out 0.25 --for-new-model"])
+@pytest.mark.parametrize("options", ["", " --held-out 0.25"])
 def test_images_can_be_prepared_again_for_the_suggested_model(
     options: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -65,29 +65,16 @@ def test_the_first_commands_hold_out_examples_with_the_same_options_and_train(
     assert len(load_dataset(Path("data/held_out"))) == 4
 
 
-@pytest.mark.parametrize("held_out", ["", " --held-out 0.25"])
+@pytest.mark.parametrize(("mode", "side", "shape"), [("RGB", 90, (64, 64, 3)), ("L", 20, (20, 20, 1))])
 def test_photos_keep_their_colours_for_the_model_that_the_demo_builds(
-    held_out: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    mode: str, side: int, shape: tuple[int, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    save_photos()
-    printed = run(f"fedbus data prepare 'my photos' -o data{held_out} --seed 3")
-    assert "reduced to 28 x 28 grey pixels" in printed
-    coloured, demo, *_ = commands(printed)
-    printed = run(coloured)
-    assert "reduced" not in printed
-    assert commands(printed)[0] == demo == "fedbus demo --data data/users"
-    for part in ("users", "held_out"):
-        assert load_dataset(Path("data") / part).images.shape[1:] == (64, 64, 3)
-
-
-def test_only_images_that_lost_something_are_prepared_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(tmp_path)
     for at in range(8):
-        save(picture(at, (20, 20)).convert("L"), tmp_path / "digits" / "ab"[at % 2] / f"{at}.png")
-    printed = run("fedbus data prepare digits -o data --held-out 0.25")
-    assert "reduced" not in printed
-    assert commands(printed)[0] == "fedbus demo --data data/users"
+        save(picture(at, (side, side)).convert(mode), tmp_path / "photos" / "ab"[at % 2] / f"{at}.png")
+    assert commands(run("fedbus data prepare photos -o data --held-out 0.25"))[0] == "fedbus demo --data data/users"
+    for part in ("users", "held_out"):
+        assert load_dataset(Path("data") / part).images.shape[1:] == shape
 
 
 def test_the_command_for_a_table_beside_images_gives_them_their_labels(
