@@ -25,8 +25,8 @@ from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema
-from fedbus.data.sites.single_cells import cells_of, values_of
 from fedbus.data.sites.split_rule import Split
+from fedbus.data.tables.single_cells import cells_of, values_of
 from fedbus.statistics.fits.formula import Rows, formula_of
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.noisy.fit import NoisyFit

@@ -7,7 +7,7 @@ Start with `summary.py`, which decides what others learn about a site's columns,
 - Holding out: `split.py`, `content_keys.py` and `known_sides.py`.
 - Summaries with differential privacy: `noisy_summary.py`, `magnitudes.py` and `noisy_merging.py`.
 - Merging, at the coordinator: `merged_label.py` and `merged_columns.py`. `schema_files.py` writes the result.
-- In a run: `single_cells.py` applies the schema. `rare_values.py` and `versions.py` protect single persons.
+- In a run: `rare_values.py` and `versions.py` protect single persons.
 
 The modules share these terms:
 

@@ -18,7 +18,7 @@ from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.personal.columns import personal_kind
 from fedbus.data.tables.content import Content, Contents, read_as
 from fedbus.data.tables.notation import is_code
-from fedbus.data.tables.table import Cells
+from fedbus.data.tables.table import Cells, Table
 from fedbus.data.tables.useless_columns import (
     ID,
     MANY_ROWS,
@@ -50,6 +50,11 @@ _NUMBERS_PER_WORD = 10
 """Measurements have more than this many distinct numbers for each other word, such as `n.d.`."""
 ANY_WORD = Content("words", np.empty(0), Cells(["?"], np.zeros(1, np.int64)))
 """A dummy column of words, for judging a column by its name alone."""
+
+
+def is_named_id(table: Table, name: str) -> bool:
+    """Return whether the header alone shows that a column has ids. Its values must not decide that."""
+    return name in table.nameless or has_id_name(name)
 
 
 def is_bound(word: str) -> bool:

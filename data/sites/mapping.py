@@ -23,8 +23,7 @@ from fedbus.data.checks.persons import has_person_number_name
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.sites.column_kinds import has_plain_ids, id_kind
-from fedbus.data.sites.single_cells import is_named_id
+from fedbus.data.sites.column_kinds import has_plain_ids, id_kind, is_named_id
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.spellings import folded, plain, plain_label

@@ -1,32 +1,12 @@
-"""Judge whether words that differ only in case may be different categories, as the genotypes AA, Aa and aa are."""
+"""Find the words of the sites' summaries that differ only in case, and may be different categories."""
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 
-from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.sums import BySite
 from fedbus.data.tables.marks import NO, YES
-from fedbus.data.tables.spellings import spelling, without_stop
-
-_PAIRS_OF_ALLELES = re.compile(r"(?i)(?!ii$)(?:([a-z])[/|]?\1 ?)+")
-"""Such as Aa, D/d and AaBb, but not the Roman numeral II."""
-_RHESUS = re.compile(r"(?i)[cde]+")
-_SYMBOL_LETTERS = 2
-"""Most letters of a symbol or a code, such as Co and CO."""
-
-
-def is_genotype(word: str) -> bool:
-    """Return whether a word looks like a genotype, in which a capital is the dominant allele."""
-    return _PAIRS_OF_ALLELES.fullmatch(word) is not None
-
-
-def case_may_matter(word: str) -> bool:
-    """Return whether a word is a symbol, or has capitals where ordinary words have none."""
-    is_ordinary = word in (word.lower(), word.upper(), word.capitalize(), word.title())
-    is_symbol = sum(map(str.isalpha, word)) <= _SYMBOL_LETTERS
-    return not is_ordinary or is_symbol or is_genotype(word) or _RHESUS.fullmatch(word) is not None
+from fedbus.data.tables.spellings import is_genotype, spelling, without_stop, word_key
 
 
 def distinct_spellings(columns: BySite) -> list[str]:

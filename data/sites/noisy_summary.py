@@ -20,11 +20,11 @@ import numpy as np
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME
 from fedbus.data.sites.magnitudes import Floats, magnitudes_of
-from fedbus.data.sites.single_cells import cells_of, numbers_of, words_of
 from fedbus.data.sites.summary import SHORT_YEARS, ColumnSummary, Summary, check_header, lacks_centuries
 from fedbus.data.tables.content import CellKind
 from fedbus.data.tables.marks import DASHES, NONE
 from fedbus.data.tables.notation import Notation, unit_of
+from fedbus.data.tables.single_cells import cells_of, numbers_of, words_of
 from fedbus.data.tables.table import Cells, Table
 
 _WEIGHT_OF_WORDS = 3.0

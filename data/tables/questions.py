@@ -1,6 +1,6 @@
 """Name the cases in which cells allow two readings, so that a site refuses their column until the analyst has chosen.
 
-The texts are fixed, and so quote no cell. ``fedbus/tools/sites/questions`` has the evidence for each.
+The texts are fixed, and so quote no cell. ``fedbus.data.questions`` has the evidence for each.
 """
 
 from __future__ import annotations

@@ -9,6 +9,11 @@ _FULL_WIDTH = {0xFF01 + offset: 0x21 + offset for offset in range(94)} | {0x3000
 """Translates the wide forms of the 94 visible ASCII characters and of the space, which Japanese and Chinese keyboards
 write, to ASCII. It also removes the zero-width space and the byte order mark."""
 _DASHES = str.maketrans("‐‑–—−", "-----")
+_PAIRS_OF_ALLELES = re.compile(r"(?i)(?!ii$)(?:([a-z])[/|]?\1 ?)+")
+"""Such as Aa, D/d and AaBb, but not the Roman numeral II."""
+_RHESUS = re.compile(r"(?i)[cde]+")
+_SYMBOL_LETTERS = 2
+"""Most letters of a symbol or a code, such as Co and CO."""
 
 
 def plain(text: str) -> str:
@@ -50,3 +55,15 @@ def category_key(word: str) -> str:
 def word_key(word: str) -> str:
     """Return the key by which sites compare categories. It also ignores the kind of dash, and takes 1.0 for 1."""
     return category_key(plain_label(spelling(word)))
+
+
+def is_genotype(word: str) -> bool:
+    """Return whether a word looks like a genotype, in which a capital is the dominant allele."""
+    return _PAIRS_OF_ALLELES.fullmatch(word) is not None
+
+
+def case_may_matter(word: str) -> bool:
+    """Return whether a word is a symbol, or has capitals where ordinary words have none."""
+    is_ordinary = word in (word.lower(), word.upper(), word.capitalize(), word.title())
+    is_symbol = sum(map(str.isalpha, word)) <= _SYMBOL_LETTERS
+    return not is_ordinary or is_symbol or is_genotype(word) or _RHESUS.fullmatch(word) is not None

@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 
 from fedbus.data.formats.child_process import one_child
-from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.notation import find_notation
+from fedbus.data.tables.single_cells import cells_of, numbers_of
 from tests.support.file_pairs import HEADER, ROWS, FilePair, usual_rows
 from tests.support.table_files import WRITERS, Raw
 

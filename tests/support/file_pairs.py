@@ -7,9 +7,9 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.data.sites.single_cells import cells_of, read_column, words_of
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
+from fedbus.data.tables.single_cells import cells_of, read_column, words_of
 from fedbus.data.tables.table import Table
 from fedbus.tools.sites.budget import Account, RowBudget
 from fedbus.tools.sites.data_files import opened_data

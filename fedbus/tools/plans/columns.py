@@ -17,11 +17,10 @@ from fedbus.data.sites.merged_spellings import distinct_spellings
 from fedbus.data.sites.noisy_merging import with_estimates
 from fedbus.data.sites.open_points import has_unnamed_values
 from fedbus.data.sites.region_columns import names_regions
-from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.summary import SHORT_YEARS
 from fedbus.data.sites.sums import BySite, SiteColumn, by_value, difference, numbers_among, sites_by_value
 from fedbus.data.tables.questions import WORDINGS
-from fedbus.data.tables.spellings import spelling
+from fedbus.data.tables.spellings import spelling, word_key
 from fedbus.data.wording import listed, quoted
 from fedbus.statistics.studies.expressions import ColumnValue
 from fedbus.statistics.studies.plan import DeclaredColumn

@@ -13,11 +13,10 @@ from fedbus.data.sites.noisy_merging import with_estimates
 from fedbus.data.sites.open_points import shown_codes
 from fedbus.data.sites.region_columns import has_region_name, names_regions
 from fedbus.data.sites.remarks import Remarks, sites_that
-from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.summary import Summary
 from fedbus.data.sites.sums import BySite, by_value, numbers_among, sites_by_value
 from fedbus.data.sites.units import report_constants, without_other_units
-from fedbus.data.tables.spellings import folded
+from fedbus.data.tables.spellings import folded, word_key
 from fedbus.data.wording import Note, listed, quoted
 from fedbus.statistics.studies.doubts import ColumnDoubt, DoubtKind, doubts_in_words
 from fedbus.statistics.studies.plan import DeclaredColumn

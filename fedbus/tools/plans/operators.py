@@ -8,9 +8,8 @@ from typing import cast
 
 import numpy as np
 
-from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.sums import number_in
-from fedbus.data.tables.spellings import spelling
+from fedbus.data.tables.spellings import spelling, word_key
 from fedbus.data.wording import listed, short
 from fedbus.statistics.studies.expressions import FUNCTIONS, Among, Constant, Expression, FunctionName
 from fedbus.tools.plans.literals import codes_in, numbers_at

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from datetime import date
 from typing import Literal, NamedTuple, Protocol
 
-from fedbus.data.sites.single_cells import word_key
 from fedbus.data.sites.sums import number_in
 from fedbus.data.tables.marks import NO_CELLS, YES_CELLS, is_missing
+from fedbus.data.tables.spellings import word_key
 from fedbus.data.wording import listed, quoted, short
 from fedbus.statistics.studies.expressions import Call, Constant, Expression, FunctionName, Groups, Missing
 from fedbus.tools.plans.mistakes import MistakeError, nearest

@@ -14,7 +14,8 @@ from numpy.typing import NDArray
 from fedbus.data.dataset import ExampleEntry
 from fedbus.data.examples import Examples, standardise
 from fedbus.data.person_counts import Persons
-from fedbus.data.sites.single_cells import Declared, ReadColumn, read_column
+from fedbus.data.questions.asking import answers_in_schema
+from fedbus.data.questions.column import AskedColumn
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.encode import positions_of
@@ -22,12 +23,11 @@ from fedbus.data.tables.levels import level_name, nearest_levels
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, Scaling, TableSchema
+from fedbus.data.tables.single_cells import Declared, ReadColumn, read_column
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, number_of, quoted
 from fedbus.tools.sites import table_fit
 from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.questions.asking import answers_in_schema
-from fedbus.tools.sites.questions.column import AskedColumn
 
 Indices = NDArray[np.int64]
 

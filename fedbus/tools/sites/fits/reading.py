@@ -20,8 +20,11 @@ from fedbus.data.checks.survey import numbered
 from fedbus.data.class_names import as_classes
 from fedbus.data.findings import POOR_INPUTS, Finding
 from fedbus.data.person_counts import Persons, joined_persons
-from fedbus.data.sites.single_cells import ReadColumn, class_key, own_word_key, word_key
+from fedbus.data.questions.asking import open_questions
+from fedbus.data.questions.column import OpenQuestion
 from fedbus.data.sites.source import Division, SiteSource
+from fedbus.data.tables.single_cells import ReadColumn, class_key, own_word_key
+from fedbus.data.tables.spellings import word_key
 from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.wording import Note
 from fedbus.statistics.fits.families import family_of
@@ -32,8 +35,6 @@ from fedbus.tools.sites.encoder import Encoder
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.memory import check_memory
 from fedbus.tools.sites.own_schema import write_own_schema
-from fedbus.tools.sites.questions.asking import open_questions
-from fedbus.tools.sites.questions.column import OpenQuestion
 from fedbus.tools.sites.questions.labels import coded_labels
 from fedbus.tools.sites.read_table import Indices, ReadTable, read_table
 from fedbus.tools.sites.site_data import checked_findings, keep_findings

@@ -15,12 +15,14 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.process.systems import shell_line
-from fedbus.data.sites.single_cells import Declared, ReadColumn, read_column
+from fedbus.data.questions.asking import answers_in_schema, open_questions
+from fedbus.data.questions.column import AskedColumn
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.days import have_short_year
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, ContinuousLabel, DateColumn, TableSchema
+from fedbus.data.tables.single_cells import Declared, ReadColumn, read_column
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of, quoted
@@ -31,8 +33,6 @@ from fedbus.tools.sites.fixed_formats import read_formats
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.own_schema import write_own_schema
 from fedbus.tools.sites.private.withheld import withheld_under_budget
-from fedbus.tools.sites.questions.asking import answers_in_schema, open_questions
-from fedbus.tools.sites.questions.column import AskedColumn
 from fedbus.tools.sites.table_fit import check_width, with_columns
 
 

@@ -12,10 +12,10 @@ from pydantic import TypeAdapter, ValidationError
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.systems import create_private_folder
+from fedbus.data.sites.column_kinds import is_named_id
 from fedbus.data.sites.mapping import own_headers
 from fedbus.data.sites.noisy_summary import DECIDING_CELLS
 from fedbus.data.sites.personal.columns import kind_of_content
-from fedbus.data.sites.single_cells import is_named_id
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.useless_columns import ID

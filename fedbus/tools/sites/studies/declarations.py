@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from fedbus.data.questions.asking import accepted_with, open_questions
+from fedbus.data.questions.column import Answers, AskedColumn, OpenQuestion
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.spellings import folded, word_key
 from fedbus.data.tables.table import Table
 from fedbus.statistics.studies.plan import DeclaredColumn, StudyPlan
-from fedbus.tools.sites.questions.asking import accepted_with, open_questions
-from fedbus.tools.sites.questions.column import Answers, AskedColumn, OpenQuestion
 
 _FIRST_AND_LAST_DAY = (-354_285, 2_932_896)
 """The days of the years 1000 to 9999, which a schema can name."""

@@ -13,12 +13,13 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import CodedLabels, RemarkKind
 from fedbus.data.checks.codes import codes_among
 from fedbus.data.person_counts import Persons
-from fedbus.data.sites.single_cells import ReadColumn, are_among, cells_of, read_column
+from fedbus.data.questions.column import Answers, AskedColumn, OpenQuestion
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.marks import MISSING_MARKS, NONE
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.questions import Question
+from fedbus.data.tables.single_cells import ReadColumn, are_among, cells_of, read_column
 from fedbus.data.tables.spellings import word_key
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import listed, number_of, quoted
@@ -29,7 +30,6 @@ from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fits.small_cells import have_rare_word
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.memory import check_memory
-from fedbus.tools.sites.questions.column import Answers, AskedColumn, OpenQuestion
 from fedbus.tools.sites.questions.labels import coded_labels
 from fedbus.tools.sites.studies.declarations import answers_in_plan, as_in_schema, questions_in_plan
 

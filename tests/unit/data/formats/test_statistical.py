@@ -22,7 +22,6 @@ from fedbus.data.formats.table_files import detect_format, read_table
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.sources import read_source
 from fedbus.data.sites.mapping import mapped
-from fedbus.data.sites.single_cells import are_among, read_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.versions import version_keys
 from fedbus.data.tables.content import Contents
@@ -30,6 +29,7 @@ from fedbus.data.tables.encode import encode
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.recoding import without_codes
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, YesNoColumn
+from fedbus.data.tables.single_cells import are_among, read_column
 from fedbus.data.tables.table import Table
 
 WRITERS = {".sav": "write_sav", ".zsav": "write_sav", ".por": "write_por", ".dta": "write_dta", ".xpt": "write_xport"}

@@ -16,10 +16,10 @@ from fedbus.agents.core.privacy.row_budget import epsilon_spent
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.bus.errors import FedbusError
-from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.data_frames import table_of_frame
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import ContinuousLabel, SchemaFile
+from fedbus.data.tables.single_cells import cells_of, numbers_of
 from fedbus.statistics.fits.noisy_schedule import ROUNDS, SHARES
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.common_schema import merged_schema

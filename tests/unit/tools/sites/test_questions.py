@@ -13,7 +13,6 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.artifacts.exported.table_program import table_usage
-from fedbus.data.sites.single_cells import read_column
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.days import days_in, in_century_until
@@ -21,6 +20,7 @@ from fedbus.data.tables.encode import encode
 from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, TableSchema
+from fedbus.data.tables.single_cells import read_column
 from fedbus.data.tables.table import Table
 from fedbus.statistics.fits.site_readers import on_guessing_sites
 from fedbus.statistics.studies.misread_columns import misread_columns

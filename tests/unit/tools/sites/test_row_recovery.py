@@ -12,9 +12,9 @@ import pytest
 from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE, best_guess, cost_of, deviation_for
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
 from fedbus.data.sites.reading import open_source
-from fedbus.data.sites.single_cells import cells_of, values_of
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
+from fedbus.data.tables.single_cells import cells_of, values_of
 from fedbus.statistics.fits.noisy_schedule import COUNT_ROUNDS, ROUNDS, SHARES
 from fedbus.statistics.fits.noisy_state import Features, Histogram
 from fedbus.tools.sites.learner import SiteProblemError

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from fedbus.data.person_counts import EACH_ROW, Persons
-from fedbus.data.sites.single_cells import Declared, Floats, ReadColumn
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.questions import WORDINGS, Question
+from fedbus.data.tables.single_cells import Declared, Floats, ReadColumn
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import listed, quoted
 

@@ -1,4 +1,4 @@
-"""Convert each cell of a site's table by itself, as a run's schema declares it. No cell raises an error.
+"""Convert each cell of a table by itself, as a schema or a plan declares it. No cell raises an error.
 
 The schema is a contract: it names each column's type, unit, categories and codes for missing values. An invalid value
 becomes NaN like a missing value, and is marked, so that the site can tell the analyst. Differential privacy relies on
@@ -16,7 +16,6 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.sites.column_kinds import has_id_name
 from fedbus.data.tables.content import CellKind, read_as
 from fedbus.data.tables.days import days_in, has_short_year, in_century_until, indices_by_shape, is_date
 from fedbus.data.tables.few_bits import as_typed
@@ -26,8 +25,7 @@ from fedbus.data.tables.labelled_cells import names_listed as names_listed
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, numbers_in, without_unit
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, ContinuousLabel, DateColumn, NumberColumn, YesNoColumn
-from fedbus.data.tables.spellings import folded, plain_label, spelling, without_stop
-from fedbus.data.tables.spellings import word_key as word_key
+from fedbus.data.tables.spellings import folded, plain_label, spelling, without_stop, word_key
 from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
 
 Floats = NDArray[np.float64]
@@ -152,11 +150,6 @@ def _are_codes(numbers: Floats, codes: Sequence[float]) -> Mask:
     with np.errstate(over="ignore"):
         rounded = np.array(codes).astype(np.float32)
     return np.isin(numbers, [*codes, *rounded.tolist()])
-
-
-def is_named_id(table: Table, name: str) -> bool:
-    """Return whether the header alone shows that a column has ids. Its values must not decide that."""
-    return name in table.nameless or has_id_name(name)
 
 
 def cells_of(table: Table, name: str, with_marks: frozenset[str] = frozenset()) -> Cells:

@@ -7,12 +7,12 @@ from collections.abc import Collection, Iterator
 
 import numpy as np
 
-from fedbus.data.sites.single_cells import names_listed
+from fedbus.data.questions.column import AskedColumn, OpenQuestion
 from fedbus.data.tables.marks import DASHES, NO, SEXES, YES
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.schema import DateColumn, YesNoColumn
+from fedbus.data.tables.single_cells import names_listed
 from fedbus.data.tables.table import Cells
-from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
 
 _NOTHING = frozenset({"none", "nil"})
 _LIKE_WORDS = frozenset({"na", "nan", "nat", "null"})

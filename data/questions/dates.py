@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.data.sites.single_cells import Floats, days_since_1970
+from fedbus.data.questions.column import AskedColumn, OpenQuestion
 from fedbus.data.tables.days import has_short_year, is_month, shifted_by_centuries
 from fedbus.data.tables.schema import DateColumn
+from fedbus.data.tables.single_cells import Floats, days_since_1970
 from fedbus.data.tables.table import Cells, as_text
-from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
 
 _NUMERIC_DATE = re.compile(r"(\d{1,4})([-/.])(\d{1,2})[-/.](\d{2,4})")
 _MONTHS = 12

@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from fedbus.data.sites.single_cells import Floats, values_of
+from fedbus.data.questions.column import AskedColumn, OpenQuestion
 from fedbus.data.tables.notation import is_ambiguous
 from fedbus.data.tables.schema import ContinuousLabel, NumberColumn
+from fedbus.data.tables.single_cells import Floats, values_of
 from fedbus.data.tables.table import Cells
-from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
 
 _THOUSAND = 1_000
 _CURRENCIES = {"€": "EUR", "$": "USD", "£": "GBP", "¥": "JPY"}

@@ -7,11 +7,11 @@ from itertools import chain
 
 import numpy as np
 
-from fedbus.data.sites.single_cells import Declared
+from fedbus.data.questions import dates, labels, marks, numbers, words
+from fedbus.data.questions.column import Answers, AskedColumn, OpenQuestion
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.schema import CategoryColumn
-from fedbus.tools.sites.questions import dates, labels, marks, numbers, words
-from fedbus.tools.sites.questions.column import Answers, AskedColumn, OpenQuestion
+from fedbus.data.tables.single_cells import Declared
 
 _OF_MARKS: tuple[Question, ...] = ("dashes", "none", "NA")
 

@@ -7,12 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from fedbus.data.sites.merged_spellings import case_may_matter, is_genotype
-from fedbus.data.sites.single_cells import names_listed
+from fedbus.data.questions.column import AskedColumn, OpenQuestion
 from fedbus.data.tables.marks import NO, SEXES, YES
-from fedbus.data.tables.spellings import plain_label, spelling, without_stop
+from fedbus.data.tables.single_cells import names_listed
+from fedbus.data.tables.spellings import case_may_matter, is_genotype, plain_label, spelling, without_stop
 from fedbus.data.tables.table import Cells, as_text
-from fedbus.tools.sites.questions.column import AskedColumn, OpenQuestion
 
 _DELIBERATE_ROWS = 10
 """Rows from which a second spelling is no slip of the finger."""
