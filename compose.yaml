@@ -38,8 +38,10 @@ x-gateway: &gateway
   FEDBUS_GATEWAY_URL: http://${FEDBUS_ENTRANCE:-gateway}:8700
   FEDBUS_GATEWAY_JOIN_TOKEN: ${FEDBUS_JOIN_TOKEN:?is not set, see docker/README.md}
 
+# The network `page` does not leave this machine, so tokens may cross it without TLS.
 # Docker passes its proxy settings to containers, but a proxy cannot reach their networks.
-x-no-proxy: &no-proxy
+x-local-gateway: &local-gateway
+  FEDBUS_LOCAL_HOST: ${FEDBUS_ENTRANCE:-gateway}
   no_proxy: gateway,balancer
 
 x-cli: &cli
@@ -185,7 +187,7 @@ services:
     depends_on:
       gateway: { condition: service_healthy }
     environment:
-      <<: *no-proxy
+      <<: *local-gateway
       FEDBUS_GATEWAY_URL: http://${FEDBUS_ENTRANCE:-gateway}:8700
       FEDBUS_LOG_JSON: "1"
     volumes: ["helper:/var/lib/fedbus"]
@@ -198,7 +200,7 @@ services:
     depends_on:
       gateway: { condition: service_healthy }
     environment:
-      <<: [*gateway, *no-proxy]
+      <<: [*gateway, *local-gateway]
     tmpfs: *temporary-home
 
   browser-client:
@@ -211,7 +213,7 @@ services:
     depends_on:
       gateway: { condition: service_healthy }
     environment:
-      <<: [*gateway, *no-proxy]
+      <<: [*gateway, *local-gateway]
     tmpfs: *temporary-home
     shm_size: 1gb
 
@@ -221,7 +223,7 @@ services:
     command: ["--help"]
     networks: ["bus", "page", "default"]
     environment:
-      <<: [*operator, *gateway, *no-proxy]
+      <<: [*operator, *gateway, *local-gateway]
     # The notes of what to repeat after a restore. Leave this volume out of a restore.
     tmpfs: ["/tmp"]
     volumes: ["operator:/var/lib/fedbus"]

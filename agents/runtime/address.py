@@ -9,6 +9,7 @@ import ssl
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from fedbus.agents.runtime.network import keeps_secrets
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tls import client_context
 
@@ -31,16 +32,36 @@ class GatewayUnreachableError(FedbusError):
     code = "gateway_unreachable"
 
 
+class TokenExposedError(FedbusError):
+    """A token would travel over plain HTTP to another machine, so that others on the network could read it.
+
+    Nothing was sent. Give the gateway [TLS](../operate/security.md#tls) or a proxy, and use its `https://` address. An
+    SSH tunnel to `http://127.0.0.1` works too.
+    """
+
+    code = "token_exposed"
+
+
 @dataclass(frozen=True)
 class Address:
     """Address of a gateway: its URL, the join token, and for ``https`` a PEM file with the trusted authority.
 
     Without a file, the authorities of the system are trusted.
+
+    Raises:
+        TokenExposedError: the URL would not keep the token secret.
     """
 
     url: str
     token: str = field(default="", repr=False)
     authority: Path | None = None
+
+    def __post_init__(self) -> None:
+        if self.token and not keeps_secrets(self.url):
+            raise TokenExposedError(
+                "plain HTTP works only on this machine, because others on the network could read the token",
+                hint="name the gateway as in https://fl.example, or reach it through an SSH tunnel",
+            )
 
     @property
     def socket_url(self) -> str:

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
+import os
 import socket
 from urllib.parse import urlsplit
+
+from fedbus.agents.runtime.settings import ProcessSettings, variable
+
+_LOCAL_HOST = variable(ProcessSettings, "local_host")
 
 
 def is_loopback(host: str) -> bool:
@@ -46,8 +51,15 @@ def network_addresses(listens_on: str) -> list[str]:
 
 
 def is_this_machine(url: str) -> bool:
-    """Return True if the URL's host is a loopback address or name."""
-    return is_loopback(urlsplit(url).hostname or "")
+    """Return True if the URL's host is a loopback address or name, or the one in ``FEDBUS_LOCAL_HOST``."""
+    host = urlsplit(url).hostname
+    return host is not None and (is_loopback(host) or host == os.environ.get(_LOCAL_HOST))
+
+
+def note_own_gateway(url: str) -> None:
+    """Tell this process and its children that a gateway runs on this machine, even at one of its network addresses."""
+    if not keeps_secrets(url):
+        os.environ[_LOCAL_HOST] = urlsplit(url).hostname or ""
 
 
 def keeps_secrets(url: str) -> bool:
@@ -58,4 +70,4 @@ def keeps_secrets(url: str) -> bool:
             return False
     except ValueError:
         return False
-    return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname))
+    return parts.scheme == "https" or (parts.scheme == "http" and is_this_machine(url))

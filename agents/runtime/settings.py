@@ -40,14 +40,18 @@ TextList = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
 class ProcessSettings(BaseSettings):
     """Settings of every process. Each field comes from ``FEDBUS_<FIELD>``.
 
-    Two modules read their variables directly, and the fields exist only so that the variables count as known:
-    ``fedbus.bus.process.crash_points`` reads ``crash_at`` and ``crash_once``, and
+    Three modules read their variables directly, and the fields exist only so that the variables count as known:
+    ``fedbus.bus.process.crash_points`` reads ``crash_at`` and ``crash_once``, ``network`` reads ``local_host``, and
     ``fedbus.agents.core.strategies.registry`` reads ``strategies``.
     """
 
     model_config = SettingsConfigDict(env_prefix=PREFIX, env_ignore_empty=True, frozen=True, extra="ignore")
 
     log_json: bool = Field(default=False, description="`1` writes logs as JSON lines")
+    local_host: str = Field(
+        default="",
+        description="in a container: the gateway's name in the containers' own network, which gets tokens over HTTP",
+    )
     crash_at: str = ""
     crash_once: Path | None = None
     strategies: str = Field(

@@ -29,6 +29,7 @@ spec:
             - secretRef: { name: fedbus-helper }
           env:
             - { name: FEDBUS_GATEWAY_URL, value: "http://fedbus-gateway" }
+            - { name: FEDBUS_LOCAL_HOST, value: fedbus-gateway }
             - { name: FEDBUS_LOG_JSON, value: "1" }
           resources: { requests: { cpu: 50m, memory: 256Mi }, limits: { memory: 2Gi } }
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: ["ALL"] } }

@@ -12,6 +12,7 @@ import pytest
 
 from docker.compose import LOGINS, CheckFailedError, Service, create_project, read_services
 from docker.runc import Container, Image
+from fedbus.agents.runtime.network import keeps_secrets
 from fedbus.tools.system.own_server import write_logins
 
 pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="docker-compose is not installed")
@@ -88,3 +89,13 @@ def test_the_clusters_variables_start_it_but_a_profile_option_replaces_them(tmp_
     assert "balancer" not in read_services(tmp_path, ["native"])
     client = read_services(tmp_path, ["cluster", "native"])["native-client"]
     assert client["environment"]["FEDBUS_GATEWAY_URL"] == "http://balancer:8700"
+
+
+@pytest.mark.parametrize("name", ["native-client", "browser-client", "cli", "helper"])
+def test_a_service_may_send_its_token_to_the_gateway(
+    services: dict[str, Service], name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    environment = services[name]["environment"]
+    monkeypatch.setenv("FEDBUS_LOCAL_HOST", environment["FEDBUS_LOCAL_HOST"])
+    assert keeps_secrets(environment["FEDBUS_GATEWAY_URL"])
+    assert not keeps_secrets("http://fl.example:8700")

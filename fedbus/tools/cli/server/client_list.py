@@ -11,6 +11,7 @@ import contextlib
 import json
 import time
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from typing import Annotated
@@ -79,14 +80,12 @@ async def ask_for_clients(gateway: InstanceInfo, token: str, *, is_fresh: bool) 
         GatewayRefusedError: the gateway refuses the token.
         GatewayUnreachableError: the gateway does not answer.
     """
-    address = address_of(gateway)
+    address = replace(address_of(gateway), token=token)
     give_up = time.monotonic() + REPLY_S
     async with http_client(address, REPLY_S) as http:
         while True:
             try:
-                response = await http.get(
-                    f"{gateway.gateway_url}/clients", headers={"Authorization": f"Bearer {token}"}
-                )
+                response = await http.get(f"{gateway.gateway_url}/clients", headers=address.headers)
             except httpx2.HTTPError as error:
                 if problem := certificate_problem(error):
                     raise GatewayUnreachableError(f"no gateway at {gateway.gateway_url}: {problem}") from None

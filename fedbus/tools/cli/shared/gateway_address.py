@@ -13,6 +13,7 @@ import typer
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, DEFAULT_STORE, InstanceInfo, read_connection
+from fedbus.agents.runtime.network import note_own_gateway
 from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.agents.runtime.settings import variable
 
@@ -48,8 +49,11 @@ def find_gateway(gateway: str, token: str, store: Path = DEFAULT_STORE) -> Insta
     """
     stored = read_connection(store)
     url = (gateway or _local_url(stored)).rstrip("/")
+    stored_token = ""
     # Never send this folder's token to another gateway.
-    stored_token = stored.join_token if stored and stored.gateway_url == url else ""
+    if stored and stored.gateway_url == url:
+        stored_token = stored.join_token
+        note_own_gateway(url)
     # ``InstanceInfo`` requires a broker's address, but the callers connect only to the gateway.
     return InstanceInfo(nats_url="nats://unused", gateway_url=url, join_token=token or stored_token)
 

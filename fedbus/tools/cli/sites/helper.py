@@ -18,7 +18,6 @@ from fedbus.agents.helper.settings import HelperSettings
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import DEFAULT_STORE, HELPERS, read_connection
 from fedbus.agents.runtime.crash_points import check_crash_points
-from fedbus.agents.runtime.network import is_this_machine
 from fedbus.agents.runtime.settings import ProcessSettings, variable
 from fedbus.bus.process.file_names import to_file_name
 from fedbus.bus.process.logs import configure
@@ -68,11 +67,10 @@ def helper(
     configure("helper", json=ProcessSettings().log_json)
     check_crash_points()
     find = partial(_address, gateway, token, name)
+    # Refuse an address that would expose the token at once, and not with each attempt to connect.
+    find()
     with stored.locked():
         log.info("clients pin this helper with %s; its keys are in %s", stored.pin, stored.path)
-        url = find().url
-        if url.startswith("http:") and not is_this_machine(url):
-            log.warning("the gateway's address is plain HTTP, so others on the network can read the token; use https")
         asyncio.run(_serve(Helper(find, stored)))
     log.info("stopped")
 

@@ -1,4 +1,4 @@
-"""A client trusts the same authorities on every version of Python."""
+"""A client guards its token, and trusts the same authorities on every version of Python."""
 
 from __future__ import annotations
 
@@ -8,8 +8,12 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
-from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.address import Address, TokenExposedError
+from fedbus.agents.runtime.connection import InstanceInfo
+from fedbus.tools.cli.main import app
+from fedbus.tools.cli.shared.gateway_address import address_of, find_gateway
 
 
 def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext, host: str) -> None:
@@ -62,3 +66,24 @@ def test_a_python_on_macos_without_authorities_trusts_the_public_ones(monkeypatc
     assert not Address("https://fl.example").http_tls().get_ca_certs()
     monkeypatch.delenv("SSL_CERT_FILE")
     assert Address("https://fl.example").http_tls().get_ca_certs()
+
+
+@pytest.mark.parametrize("command", ["client --native 1", "helper --name north", "clients"])
+def test_no_command_sends_a_token_over_plain_http_to_another_machine(
+    command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("socket.getaddrinfo", lambda *_, **__: pytest.fail("the command has tried to connect"))
+    result = CliRunner().invoke(app, [*command.split(), "--gateway", "http://fl.invalid:8700", "--token", "fb_secret"])
+    assert result.exit_code != 0
+    assert "token_exposed" in result.output or isinstance(result.exception, TokenExposedError)
+
+
+def test_the_gateway_of_this_folder_gets_its_token_at_any_address_of_this_machine(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("FEDBUS_LOCAL_HOST", "")
+    InstanceInfo(nats_url="nats://127.0.0.1", gateway_url="http://192.0.2.7:8700", join_token="own").write(tmp_path)
+    assert address_of(find_gateway("", "", tmp_path)).token == "own"
+    with pytest.raises(TokenExposedError):
+        address_of(find_gateway("http://192.0.2.8:8700", "other", tmp_path))
