@@ -20,6 +20,7 @@ from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.digests import sha256_of
+from fedbus.bus.process.private import private_folder
 from fedbus.bus.process.systems import when_free
 from fedbus.bus.schemas.values import Ref
 
@@ -138,7 +139,7 @@ class ClientObjects:
 
     async def _fetch(self, ref: Ref, path: Path) -> None:
         """Write an object to a temporary file, check its digest, and move it to ``path``."""
-        self._folder.mkdir(parents=True, exist_ok=True)
+        private_folder(self._folder)
         # A process id would not be unique: clients in two containers can share a cache, and both are process 1.
         part = path.with_name(f"{path.name}.{secrets.token_hex(4)}.part")
         try:

@@ -15,6 +15,7 @@ from pathlib import Path
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.runtime.connection import DEFAULT_STORE
+from fedbus.bus.process.private import private_file
 
 _WAIT_S = 20.0
 """Seconds to wait for another process that writes to the file."""
@@ -114,8 +115,7 @@ def open_cache(
         LabellingError: the file cannot be created or is not a cache.
     """
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        database = sqlite3.connect(path, timeout=_WAIT_S)
+        database = sqlite3.connect(private_file(path), timeout=_WAIT_S)
     except (OSError, sqlite3.Error) as error:
         raise _unusable(path, error) from None
     with contextlib.closing(database):

@@ -24,6 +24,7 @@ from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, DEFAULT_URL, BusSett
 from fedbus.bus.process.files import write_private
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.private import private_folder
 from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR, READER
 from fedbus.bus.schemas.tokens import operators_token, own_helpers_token
 
@@ -36,6 +37,12 @@ HELPERS = "helpers"
 """Folder in the store with a folder for each helper."""
 _CONNECTIONS = Output("connection", signature=r'\{\s*"nats_url":')
 _LOGINS = ("NATS_USER", "NATS_PASSWORD", "NATS_TOKEN", "NATS_CREDS")
+
+
+def create_store(store: Path) -> None:
+    """Create a private store. A person's existing folder keeps its permissions: each part of a store is private too."""
+    if store.name == DEFAULT_STORE.name or not store.exists():
+        private_folder(store)
 
 
 def dashboard_url(variables: Mapping[str, str], view: str = "") -> str:
@@ -104,7 +111,7 @@ class InstanceInfo(BaseModel):
     def write(self, store: Path, *, replace: bool = True) -> None:
         """Write ``connection.json`` to the folder ``store``. With ``replace=False``, keep an existing file."""
         _CONNECTIONS.check(store / FILE_NAME)
-        store.mkdir(parents=True, exist_ok=True)
+        create_store(store)
         text = self.model_dump_json(indent=2)
         if replace:
             write_private(store / FILE_NAME, text)

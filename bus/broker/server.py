@@ -33,6 +33,7 @@ from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.files import remove_half_written, write_private
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.private import private_folder
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import OPERATOR
 
@@ -294,7 +295,7 @@ def find_nats_server() -> str:
 @contextlib.asynccontextmanager
 async def _locked(store: Path) -> AsyncIterator[int]:
     """Create the store, hold its lock until the end of the block, and yield the lock's file descriptor."""
-    await asyncio.to_thread(store.mkdir, parents=True, exist_ok=True)
+    await asyncio.to_thread(private_folder, store)
     lock = os.open(store / "lock", os.O_RDWR | os.O_CREAT, 0o600)
     try:
         for _ in range(int(LOCK_S / _POLL_S)):

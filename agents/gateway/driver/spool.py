@@ -25,6 +25,7 @@ from fedbus.agents.core.client_protocol.connections import Upload
 from fedbus.agents.core.client_protocol.leases import Lease
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.bus.process.crash_points import crash_point
+from fedbus.bus.process.private import private_folder
 from fedbus.bus.schemas.values import SHA256_PATTERN
 
 log = logging.getLogger(__name__)
@@ -55,7 +56,7 @@ class Spool:
         self._leases: set[str] = set()
         """Names of the leases whose folder this process uses."""
         self._files: dict[Upload, BinaryIO] = {}
-        directory.mkdir(parents=True, exist_ok=True)
+        private_folder(directory)
         self._delete_abandoned()
 
     def open(self, upload: Upload) -> int | OSError:

@@ -53,9 +53,12 @@ def create_private_folder(path: Path) -> None:
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
 
 
-def make_private(folder: Path) -> None:
-    """Keep other accounts out of an existing folder."""
-    folder.chmod(0o700)
+def make_private(path: Path) -> None:
+    """Keep other accounts out of an existing folder or file."""
+    mode = stat.S_IMODE(path.stat().st_mode)
+    of_others = stat.S_IRWXG | stat.S_IRWXO
+    if mode & of_others:
+        path.chmod(mode & ~of_others)
 
 
 def is_own_folder(path: Path) -> bool:

@@ -24,6 +24,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.private import private_folder
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.dataset import USERS
@@ -134,6 +135,8 @@ class DataFolder:
         self._root = settings.data_dir.absolute()
         self._settings = settings
         self._received: dict[str, _Received] = {}
+        if self._root.is_dir():
+            private_folder(self._root)
 
     def check(self) -> None:
         """Check that files can be stored.
@@ -143,7 +146,7 @@ class DataFolder:
         """
         probe = self._root / f".{secrets.token_hex(8)}"
         try:
-            self._root.mkdir(parents=True, exist_ok=True)
+            private_folder(self._root)
             probe.touch()
             probe.unlink()
         except OSError as error:
@@ -201,7 +204,7 @@ class DataFolder:
             raise UploadError(f"these files have {size_text(size)}; the gateway's disk has {size_text(free)} left")
         now = datetime.now(UTC)
         entry = Entry(id=secrets.token_hex(8), name=name, files=files, size=size, created=now, used=now)
-        (self._root / entry.id / SOURCE).mkdir(parents=True)
+        (private_folder(self._root / entry.id) / SOURCE).mkdir()
         self._write(entry)
         return entry
 

@@ -11,6 +11,7 @@ from typing import Literal, NamedTuple
 
 from pydantic import BaseModel
 
+from fedbus.bus.process.private import private_file
 from fedbus.tools.review.errors import LabelListError
 
 _WAIT_S = 20.0
@@ -164,8 +165,7 @@ class Store:
 def opened_store(path: Path) -> Iterator[Store]:
     """Open a store, or create it. Raise LabelListError if that or a use within the block fails."""
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with closing(sqlite3.connect(path, timeout=_WAIT_S, isolation_level=None)) as database:
+        with closing(sqlite3.connect(private_file(path), timeout=_WAIT_S, isolation_level=None)) as database:
             database.executescript(_TABLES)
             yield Store(database)
     except (OSError, sqlite3.OperationalError) as error:

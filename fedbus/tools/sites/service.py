@@ -31,6 +31,7 @@ from fedbus.agents.runtime.gateway_connection import (
 )
 from fedbus.bus.process.file_names import from_file_name, to_file_name
 from fedbus.bus.process.logs import without_login
+from fedbus.bus.process.private import private_file
 from fedbus.bus.process.systems import locked_file, open_to_append
 from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.tokens import POLL_S
@@ -41,7 +42,7 @@ from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataWatch
 from fedbus.tools.sites.followed_run import WORK
 from fedbus.tools.sites.learner import SiteLearner, SiteRun, SiteSetup
-from fedbus.tools.sites.private_records import protect_log, protect_results
+from fedbus.tools.sites.private_records import protect_results
 from fedbus.tools.sites.protections import Protections
 from fedbus.tools.sites.run_roster import OnlyRunEnded, RunRoster
 from fedbus.tools.sites.seed_secret import with_secret
@@ -118,12 +119,10 @@ async def serve_site(
 @contextlib.contextmanager
 def _locked(folder: Path) -> Iterator[None]:
     """Create the log of sent messages. Its lock keeps a second process out of the site's folder."""
-    folder.mkdir(parents=True, exist_ok=True)
-    path = folder / SENT_LOG
+    path = private_file(folder / SENT_LOG)
     with open(path, "ab", opener=open_to_append), locked_file(path) as is_locked:
         if not is_locked:
             raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
-        protect_log(path)
         yield
 
 

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from fedbus.agents.runtime.connection import InstanceInfo
+from fedbus.agents.runtime.connection import InstanceInfo, create_store
 from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.location import read_edge
 from fedbus.agents.runtime.settings import SiteSettings, variable
@@ -70,7 +70,7 @@ async def running_edge(
     # Refuse an invalid folder before any process starts.
     read_edge(folder)
     hubs = hub_urls(hub)
-    store.mkdir(parents=True, exist_ok=True)
+    create_store(store)
     # These passwords are for the edge's own broker. The agents never get the hub's password, which is part of ``hubs``.
     passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
     # FEDBUS_GATEWAY_JOIN_TOKEN is ignored here, because it may be the hub's token, which must not give access to the

@@ -20,8 +20,9 @@ from urllib.parse import urlsplit
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.connection import FILE_NAME, GATEWAY_FILE, HELPERS, InstanceInfo
+from fedbus.agents.runtime.connection import FILE_NAME, GATEWAY_FILE, HELPERS, InstanceInfo, create_store
 from fedbus.agents.runtime.environment_checks import check_environment
+from fedbus.agents.runtime.network import note_own_gateway
 from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.free_port import check_port_free
@@ -100,6 +101,7 @@ class System:
             GatewayNotReadyError: the gateway did not start within ``GATEWAY_READY_S``.
         """
         url = await _gateway_url(self.store / GATEWAY_FILE, self.logs)
+        note_own_gateway(url)
         # A restarted gateway must use the same port, because its clients reconnect there.
         self.environment["FEDBUS_GATEWAY_PORT"] = url.rsplit(":", 1)[1]
         self.connection = self.connection.model_copy(update={"gateway_url": url})
@@ -255,7 +257,7 @@ async def running_system(
     check_environment()
     is_traced = check_tracing()
     names = (*agents, *(f"aggregator-{number}" for number in range(2, aggregators + 1)))
-    store.mkdir(parents=True, exist_ok=True)
+    create_store(store)
     earlier_token = agreed.join_token if agreed else ""
     join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or earlier_token or secrets.token_urlsafe(16)
     passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()

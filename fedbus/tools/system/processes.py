@@ -19,6 +19,7 @@ from textwrap import shorten
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.disks import is_full, until_room
+from fedbus.bus.process.private import private_file, private_folder
 from fedbus.bus.process.tasks import background, raise_first
 from fedbus.tools.system.launching import Child, Launcher
 from fedbus.tools.system.settings import SystemSettings
@@ -100,7 +101,7 @@ class Supervisor:
 
     def start(self, command: Command) -> None:
         """Start ``command``, and restart it whenever it exits, until ``stop`` is called."""
-        command.log_path.parent.mkdir(parents=True, exist_ok=True)
+        _create_private_log(command.log_path)
         self._logs.add(command.log_path)
         if command.is_client:
             self._clients.add(command.name)
@@ -233,12 +234,19 @@ async def supervisor(launcher: Launcher | None = None) -> AsyncIterator[Supervis
         raise_first(failures)
 
 
+def _create_private_log(path: Path) -> None:
+    """Create a log for this account alone, and its folder too, unless a person keeps other files there."""
+    if all(".log" in file.suffixes for file in path.parent.glob("[!.]*")):
+        private_folder(path.parent)
+    private_file(path)
+
+
 def _rotate(path: Path) -> None:
     """Copy the log to ``.1`` and truncate it. The processes keep the file open and append to it.
 
     A line written between the copy and the truncation is lost.
     """
-    shutil.copyfile(path, path.with_name(f"{path.name}.1"))
+    shutil.copyfile(path, private_file(path.with_name(f"{path.name}.1")))
     os.truncate(path, 0)
 
 

@@ -20,6 +20,7 @@ from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.setting_tables import Settings, flat
 from fedbus.bus.process.files import is_temporary, remove_half_written, write_atomically
 from fedbus.bus.process.outputs import Output, OutputTakenError
+from fedbus.bus.process.private import private_folder
 from fedbus.tools.cli.demo.demo_outputs import check_demo_outputs
 from fedbus.tools.cli.shared.console import print_notice
 from fedbus.tools.run_control.run_commands import new_run_name
@@ -91,8 +92,7 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     _check_working_files(demo.out)
     if not demo.continues:
         _start_afresh(demo.out)
-    state = demo.out / STATE_FOLDER
-    state.mkdir(parents=True, exist_ok=True)
+    state = private_folder(demo.out / STATE_FOLDER)
     record = _Demo(run=demo.run, options=options, process=os.getpid())
     write_atomically(state / _COMMAND, record.model_dump_json().encode())
     # With ``--out .``, a folder of this name may have the operator's own data.

@@ -30,6 +30,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.bus.process.garbage import keep_freed_memory
+from fedbus.bus.process.private import private_folder
 from fedbus.tools.simulation.processes import FreshProcess, Mailbox, messages_of, outcome_of
 
 TOPIC = "fedbus"
@@ -101,9 +102,7 @@ def _has_gpu(worker: Any, devices: Path = Path("/dev")) -> bool:
 
 
 def _store_of(worker: Any) -> Path:
-    store = Path(worker.local_directory, "fedbus")
-    store.mkdir(exist_ok=True)
-    return store
+    return private_folder(Path(worker.local_directory, "fedbus"))
 
 
 def store_piece(digest: str, transfer: str, packed: bytes, is_last: bool) -> None:
