@@ -4,8 +4,7 @@ Sites and helpers run unattended for months. While a gateway restarts, the proxy
 status: 404, a redirection to a login, or a maintenance page with 200. So a response counts only if it has the form in
 which the gateway writes it. Every other one means that the gateway is away, and the caller tries again.
 
-A gateway can also be of a later version. Requests state the ``REVISION`` of the messages that this version knows, and
-``own_vocabulary`` removes any unknown fields from a response.
+A gateway can also be of a later version. ``own_vocabulary`` removes any unknown fields from a response.
 """
 
 from __future__ import annotations
@@ -61,8 +60,7 @@ _REFUSALS: dict[int, str] = {
     HTTPStatus.CONFLICT: r".* \[conflicting_event\]",
     HTTPStatus.GONE: r"the run \S+ is over",
 }
-"""The bodies of the refusals that the gateway itself writes, in all released versions. A header would not do, because
-earlier gateways lack it, and a proxy can keep it while it replaces the body."""
+"""The bodies of the refusals that the gateway itself writes. A proxy could keep a header, and replace the body."""
 log = logging.getLogger(__name__)
 
 
@@ -164,7 +162,8 @@ class GatewayConnection:
     async def list_runs(self, path: str, kind: type[M], *, waits: bool) -> M:
         """Return a list of runs. With ``waits``, the gateway waits some seconds for a change from the previous one."""
         try:
-            body = await self.get(path, {"known": self._list_digest} if waits else {})
+            known = {"known": self._list_digest} if waits else {}
+            body = await self.get(path, {"revision": str(REVISION), **known})
             listed = _parse_list(kind, body)
         except GatewayUnreachableError:
             self.failures += 1
@@ -214,9 +213,6 @@ class GatewayConnection:
     async def _request(
         self, method: str, path: str, query: Mapping[str, str], **options: Any
     ) -> AsyncIterator[httpx2.Response]:
-        # A POST states no revision. Its response never changes, and earlier gateways refuse unknown parameters there.
-        if method == "GET":
-            query = {**query, "revision": str(REVISION)}
         try:
             async with self._http.stream(method, path, params=query, **options) as response:
                 await check_status(response)

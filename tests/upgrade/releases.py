@@ -19,7 +19,7 @@ from tests.commands.program import COMMAND
 from tests.conftest import BuiltOnce
 
 ROOT = Path(__file__).parents[2]
-COMMITS = ("6a2ee15", "819cc67", "65950f01", "c6f98618", "09d6d0dc", "9026a199", "c3590a83f")
+COMMITS = ("6a2ee15", "819cc67", "65950f01", "c6f98618", "09d6d0dc", "9026a199", "c3590a83f", "b24d00ce7")
 EARLY = COMMITS[:3]
 """The modules of these commits have other names than today's, so the tests cannot fork their commands."""
 WITH_STORED_DATA = "c6f98618"

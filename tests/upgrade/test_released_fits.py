@@ -1,21 +1,17 @@
-"""Sites and recordings of 9026a199, whose rules changed a linear model's values, work with today's coordinator."""
+"""The recordings of 9026a199, whose rules changed a linear model's values, work with today's coordinator."""
 
 from __future__ import annotations
 
-import asyncio
 import subprocess
 
-import pandas as pd
 import pytest
 
 import fedbus
-from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.summaries import summary_of
 from tests.commands.conftest import Shell, command_environment
 from tests.commands.conftest import shell as shell
-from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
 from tests.support.fits import cohort, exposed_rows, odds_ratio
 from tests.upgrade.releases import Version, released
@@ -57,33 +53,6 @@ def old(built_once: BuiltOnce) -> Version:
 def write_tables(shell: Shell) -> None:
     for name, rows in zip(SITES, TABLES, strict=True):
         rows.to_csv(shell.folder / f"{name}.csv", index=False)
-
-
-async def test_a_result_that_a_released_site_may_have_changed_says_so_first(shell: Shell, old: Version) -> None:
-    federation = await Federation.of(shell, *SITES)
-    write_tables(shell)
-    lyon, *_ = await asyncio.gather(
-        federation.join("lyon", version=old), federation.join("bern"), federation.join("oslo")
-    )
-    await shell.run("site", "schema", "--label", "ill")
-    await federation.start("odds", "--like", "schema.json", "--model", "linear")
-    watched = await shell.run("watch", "odds")
-    reported = await shell.run("report", "odds", "-o", "odds")
-    await lyon.says("odds/model")
-
-    assert reported.startswith("warning: The sites' rules may have changed the result: in exposed")
-    assert watched.index("Upgrade fedbus at lyon") < watched.index("odds ratio")
-    assert "Upgrade fedbus at lyon" in pd.read_csv(shell.folder / "odds/coefficients.csv").warning[0]
-    assert "Upgrade fedbus at lyon" in (shell.folder / "lyon/odds/model/README.md").read_text()
-
-    await shell.run("run", "start", "--name", "total", "--from", "odds", "--masked", "--share-min-count", "10")
-    await federation.until("total", UserJoined, user="lyon", problem="outdated")
-    (shell.folder / "plan.toml").write_text('[models.odds]\nformula = "ill ~ exposed"\nfamily = "binomial"')
-    await federation.start("planned", "--plan", "plan.toml")
-    await federation.until("planned", UserJoined, user="lyon", problem="outdated")
-    await federation.start("curves", "--like", "schema.json", "--model", "additive")
-    assert (await federation.until("curves"))[-1].status == "completed"
-    await lyon.says("curves/model")
 
 
 def test_released_fits_replay_to_their_old_bits_and_their_schema_still_works(shell: Shell, old: Version) -> None:

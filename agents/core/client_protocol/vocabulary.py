@@ -1,10 +1,6 @@
-"""Reduce a message to what another version of fedbus can read, so that sites and their gateway upgrade separately.
+"""Reduce a message of a later version to what this one can read, so that a gateway can upgrade before its sites.
 
-A *vocabulary* is the JSON Schema of all messages that one version exchanges with sites and helpers. Versions up to the
-commit 09d6d0dc, called revision 1, reject every unknown type, field and value. ``first_vocabulary.json`` has their
-schemas, and never changes. A sender reduces each message for revision 1 to those schemas, so adding a field to a
-message needs no change here. Later versions announce their revision, get whole messages, and reduce those to their own
-vocabulary.
+A *vocabulary* is the JSON Schema of all messages that one version exchanges with sites and helpers.
 
 For example, ``{"run": "heart", "problem": "new_kind", "new_field": 3}`` becomes ``{"run": "heart", "problem":
 "failed"}``.
@@ -22,25 +18,20 @@ import json
 import operator
 import re
 from collections.abc import Callable, Mapping
-from importlib.resources import files
 from typing import Any, get_args
 
 from pydantic import BaseModel
 from pydantic.json_schema import models_json_schema
 
 from fedbus.agents.core.client_protocol.messages import ClientMessage, ServerMessage, WholeUpdate
-from fedbus.agents.core.schemas.events import ModelEvaluated, SiteEvaluation
+from fedbus.agents.core.schemas.events import SiteEvaluation
 from fedbus.agents.core.schemas.protection import HelpedRuns
 from fedbus.agents.core.schemas.real_users import SiteRuns
 from fedbus.bus.schemas.envelope import TYPE_PREFIX
 from fedbus.bus.schemas.payload import payloads
 
-REVISION = 3
-"""The revision of this version. A site or helper names it in the query of each GET request, as ``revision``."""
-FIRST_REVISION = 1
-"""The revision of a site, helper or gateway that names none."""
-SECOND_REVISION = 2
-"""The revision of the commit c3590a83f. Its sites skip unknown fields, but its gateway refuses them in a join."""
+REVISION = 4
+"""Sites and helpers state it as ``?revision=``. Increase it when earlier ones must not take part any more."""
 STAND_INS = ("failed", "metrics", "strategy_failed", "quorum")
 """Codes that replace an unknown value of an enum. The first one that the enum allows is used.
 
@@ -107,13 +98,7 @@ class Vocabulary:
             return None
         name = str(event.get("type")).removeprefix(TYPE_PREFIX)
         data = self.reduce(name, event.get("data"))
-        if data is None:
-            return None
-        # ``best_by`` names the criterion for the best round. If the reduction has dropped it, a site would assume the
-        # default criterion and export the wrong round as the best. So the whole event is left out.
-        if name == ModelEvaluated.TYPE and data.get("best_by") != event["data"].get("best_by"):
-            return None
-        return _as_json(event | {"data": data})
+        return None if data is None else _as_json(event | {"data": data})
 
     def reduce_frame(self, frame: str) -> str | None:
         """Return the readable messages of a WebSocket's text frame. Raise ValueError if it is not JSON."""
@@ -205,9 +190,3 @@ def own_vocabulary() -> Vocabulary:
     models = [*payloads(), *frames, WholeUpdate, SiteEvaluation, SiteRuns, HelpedRuns]
     references, document = models_json_schema([(model, "validation") for model in models])
     return Vocabulary(document | {"messages": {name_of(model): references[model, "validation"] for model in models}})
-
-
-@functools.cache
-def first_vocabulary() -> Vocabulary:
-    """Return the vocabulary of revision 1."""
-    return Vocabulary(json.loads(files(__package__).joinpath("first_vocabulary.json").read_bytes()))

@@ -312,4 +312,4 @@ class SiteRuns(Frozen):
     runs: tuple[Name, ...] = Field(max_length=400, description="the open runs that name the site, oldest first")
     summary: Sha256 | None = Field(default=None, description="SHA-256 of the site's summary that the gateway has")
     status: SiteStatus | None = optional(None, "the site's status that the gateway has; null if it cannot keep one")
-    revision: int = optional(1, "revision of the gateway; 1 rejects what later versions have added to messages", ge=1)
+    revision: int = optional(1, "revision of the gateway's rules; a site needs the same one", ge=1)

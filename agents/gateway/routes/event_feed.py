@@ -17,10 +17,8 @@ from starlette.types import Receive, Scope, Send
 
 from fedbus.agents.core.client_protocol import rights
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
-from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
 from fedbus.agents.core.schemas.events import Progress
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.agents.gateway.routes.revisions import has_first_revision
 from fedbus.agents.gateway.transport.access import GRANT, address_of, refusal
 from fedbus.bus.client import CaughtUp
 from fedbus.bus.process.tasks import background
@@ -129,7 +127,6 @@ class EventFeed:
     async def _queue_events(self, run: str, since: int, scope: Scope, queue: asyncio.Queue[str]) -> None:
         """Queue the events that the token may see, and record in the audit trail which data of sites they contain."""
         grant: Grant = scope[GRANT]
-        is_reduced = bool(grant.site or grant.helper) and has_first_revision(scope)
         site_data = self._driver.runs.site_data
         # The index needs the run's start to recognise its sites. The gateway may not have read that of a finished run
         # yet, and the feed may begin after it.
@@ -151,10 +148,7 @@ class EventFeed:
                 disclosed = site_data.in_event(data)
                 await self._driver.access_log.read(grant, disclosed)
                 body = item.event.model_copy(update={"data": data}).to_json()
-                text = first_vocabulary().reduce_event(body) if is_reduced else body.decode()
-                # None stands for an event that the early version cannot read at all.
-                if text is not None:
-                    await queue.put(f"id: {item.sequence}\ndata: {text}\n\n")
+                await queue.put(f"id: {item.sequence}\ndata: {body.decode()}\n\n")
 
     async def _queue_progress(self, run: str, grant: Grant, queue: asyncio.Queue[str]) -> None:
         async with self._bus.subscribe_live(Progress, run=run) as items:

@@ -1,29 +1,24 @@
-"""Adapt responses to sites and helpers that run an earlier version of fedbus.
+"""Refuse the sites and helpers of an earlier revision, before they learn of any run.
 
-Sites and helpers are upgraded separately from the gateway. They state the *revision* of their messages as
-``?revision=``. Those of the first revision state none, and reject unknown fields. ``first_vocabulary`` lists the fields
-that they know. Later revisions skip unknown fields themselves.
+A site applies the rules that protect its data and its results itself, so the gateway cannot make up for earlier ones.
 """
 
 from __future__ import annotations
 
-from pydantic import BaseModel
-from starlette.datastructures import QueryParams
-from starlette.types import Scope
+from starlette.requests import Request
 
-from fedbus.agents.core.client_protocol.vocabulary import FIRST_REVISION, first_vocabulary, name_of
-
-
-def has_first_revision(scope: Scope) -> bool:
-    """Return whether a request comes from a site or helper of the first revision."""
-    revision = QueryParams(scope.get("query_string", b"")).get("revision")
-    return revision in (None, str(FIRST_REVISION))
+from fedbus.agents.core.client_protocol.vocabulary import REVISION
+from fedbus.agents.gateway.transport.access import GRANT
+from fedbus.agents.gateway.transport.request_body import InvalidRequestError
 
 
-def readable_json(message: BaseModel, scope: Scope) -> str:
-    """Return the JSON of a response, as far as the site or helper that sent the request can read it."""
-    text = message.model_dump_json()
-    if not has_first_revision(scope):
-        return text
-    # A message that cannot be reduced to the known fields is sent as it is.
-    return first_vocabulary().reduce_json(name_of(type(message)), text) or text
+def check_revision(request: Request) -> None:
+    """Raise InvalidRequestError unless the request states this ``revision``, or a later one."""
+    stated = request.query_params.get("revision", "")
+    if stated.isdecimal() and float(stated) >= REVISION:
+        return
+    party = "site" if request.scope[GRANT].site else "helper"
+    raise InvalidRequestError(
+        f"this {party} must upgrade fedbus to its coordinator's version. Its token and its folder stay valid: "
+        "see docs/sites/join.md#upgrade"
+    )

@@ -35,7 +35,6 @@ _SHIPPED = (
     "*.pyi",
     "py.typed",
     "old_names.txt",
-    "*/first_vocabulary.json",
     "*/paper/style.css",
     "*/personal/NOTICE",
     "*/personal/word_lists.json.gz",

@@ -33,7 +33,6 @@ from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES, SiteRuns, SiteStatus
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.routes.party_responses import error_response
-from fedbus.agents.gateway.routes.revisions import has_first_revision
 from fedbus.agents.gateway.routes.run_polling import when_changed
 from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.agents.gateway.transport.access import GRANT
@@ -123,25 +122,10 @@ class SitePaths:
     async def joined(self, request: Request) -> Response:
         """Publish a site's join: its consent, or the ``problem`` that keeps it from taking part.
 
-        Sites with the protocol's first revision cannot send the sums for a fit, nor class sums. Those of 9026a199
-        cannot send the counts for a shared minimum. If the run needs them, the gateway publishes the problem "outdated"
-        in place of the site's join.
+        Its ``attempt`` numbers the site's joins, and a repeated one keeps its number.
         """
         joined = await read_body(request, UserJoined)
-        started = await self._open_run(request, joined)
-        lacks_sums = started.config.sends_sums and has_first_revision(request.scope)
-        lacks_counts = started.config.share_min_count and not (joined.fit or joined.problem)
-        if not (lacks_sums or lacks_counts):
-            return await self._publish_reply(joined)
-        response = await self._publish_reply(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
-        if joined.problem is None:
-            # Only a consent is refused. The site logs the error and answers again with a problem. That second join must
-            # succeed, because the site's process would end otherwise.
-            raise InvalidRequestError("this run needs a later version: upgrade fedbus at this site, and start it again")
-        return response
-
-    async def _publish_reply(self, joined: UserJoined) -> Response:
-        """Publish ``user.joined``. Its ``attempt`` numbers the site's joins, and a repeated one keeps its number."""
+        await self._open_run(request, joined)
         latest = await self._newest(UserJoined, run=joined.run, user=joined.user)
         if latest is None:
             attempt = 1

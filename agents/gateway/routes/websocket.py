@@ -15,10 +15,8 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.frames import frames_of
-from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
 from fedbus.agents.gateway.driver.client_outbox import Outbox
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.agents.gateway.routes.revisions import has_first_revision
 from fedbus.agents.gateway.transport.access import address_of, process_of
 from fedbus.agents.gateway.transport.cross_origin import OriginRule
 from fedbus.agents.gateway.transport.socket_eviction import MIN_HOLD_S, AddressQueue
@@ -169,14 +167,11 @@ async def _write(socket: WebSocket, outbox: Outbox, connection: ClientSession) -
                 await socket.close(messages.code, messages.reason)
                 return
             several = connection.hello is not None and connection.hello.several
-            is_reduced = connection.site is not None and has_first_revision(socket.scope)
             for frame in frames_of(messages, several=several):
                 if isinstance(frame, bytes):
                     await socket.send_bytes(frame)
-                elif not is_reduced:
+                else:
                     await socket.send_text(frame)
-                elif (readable := first_vocabulary().reduce_frame(frame)) is not None:
-                    await socket.send_text(readable)
         except RuntimeError as error:
             # The WebSocket library has closed the connection itself, because of an invalid or too large frame.
             raise WebSocketDisconnect(1006) from error

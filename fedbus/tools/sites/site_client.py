@@ -19,7 +19,6 @@ from fedbus.agents.client.runner import Client, Work
 from fedbus.agents.client.trainer import TaskTrainer
 from fedbus.agents.core.client_protocol.error_codes import REPLACED
 from fedbus.agents.core.client_protocol.messages import UploadRejected
-from fedbus.agents.core.client_protocol.vocabulary import REVISION
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
@@ -74,7 +73,7 @@ class SiteClient(Client):
 
     async def _connect(self) -> None:
         """Serve one connection until it ends. ``Client`` calls this again to reconnect."""
-        async with open_socket(f"{self._url}?revision={REVISION}", self._tls, follows_redirects=False) as socket:
+        async with open_socket(self._url, self._tls, follows_redirects=False) as socket:
             if self._has_joined and not self._is_resuming:
                 log.info("the coordinator answers again")
             self._is_resuming = False

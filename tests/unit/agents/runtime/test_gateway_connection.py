@@ -11,13 +11,12 @@ import httpx2
 import pytest
 
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError
-from fedbus.agents.core.client_protocol.messages import Ping
 from fedbus.agents.core.schemas.events import RunFinished, UpdateRejected, UserJoined
 from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
 from fedbus.agents.gateway.transport.access import refusal
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import RequestRefusedError
-from fedbus.bus.errors import ConflictingEventError
+from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import Payload
@@ -114,21 +113,18 @@ async def test_a_site_notices_that_another_event_has_the_sequence_of_its_newest_
         await feed.check_history()
 
 
-async def test_a_site_ignores_later_frames_and_sends_none_to_a_gateway_of_the_first_revision() -> None:
+async def test_a_site_ignores_later_frames() -> None:
     received = ['{"type":"approve"}', '[{"type":"approve"},{"type":"pong","later":1}]']
-    sent = []
 
     class Wire:
-        async def send(self, message: str | bytes) -> None:
-            sent.append(message)
-
         async def recv(self) -> str:
             return received.pop(0)
 
-    gateway = site_gateway(lambda _: response(200, b'{"site":"bern","runs":[]}', "application/json"))
-    await gateway.site_runs()
-    socket = SiteSocket(Wire(), gateway)
+    socket = SiteSocket(Wire(), site_gateway(lambda _: response(503, b"")))
     assert await socket.recv() == '[{"type":"pong"}]'
-    await socket.send('{"type":"approved"}')
-    await socket.send('{"type":"ping","later":1}')
-    assert sent == [Ping().model_dump_json()]
+
+
+async def test_a_site_refuses_a_coordinator_of_an_earlier_revision() -> None:
+    gateway = site_gateway(lambda _: response(200, b'{"site":"bern","runs":[],"revision":3}', "application/json"))
+    with pytest.raises(FedbusError, match="the coordinator has an earlier version"):
+        await gateway.site_runs()
