@@ -1,6 +1,9 @@
 """Cache raw labels, so that later runs do not pay for or compute them again.
 
 An older version of fedbus kept those of paid APIs in the store. Opening the cache copies them from there.
+
+Older versions did not record which server gave a raw label. Such *inherited* ones belong to the first server with which
+a labelling for the same model and prompt succeeds, because people rarely change the server while they upgrade.
 """
 
 from __future__ import annotations
@@ -9,7 +12,7 @@ import contextlib
 import json
 import logging
 import sqlite3
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from fedbus.agents.core.labels.errors import LabellingError
@@ -39,6 +42,16 @@ CREATE TABLE IF NOT EXISTS refusals (
 ) WITHOUT ROWID
 """
 """The refusals in ``answers`` that are valid. Released versions also stored a used-up token limit as a refusal."""
+_HEIRS_TABLE = """
+CREATE TABLE IF NOT EXISTS heirs (
+    model TEXT, inherited TEXT, prompt TEXT NOT NULL, PRIMARY KEY (model, inherited)
+) WITHOUT ROWID
+"""
+"""For each key without a server, the key with a server that uses its raw labels."""
+_FIND_HEIR = "SELECT prompt FROM heirs WHERE (model, inherited) = (?, ?)"
+_INSERT_HEIR = """
+INSERT OR IGNORE INTO heirs SELECT model, prompt, ? FROM answers WHERE (model, prompt) = (?, ?) LIMIT 1
+"""
 _FIND = """
 SELECT text, failure, prompt_tokens, completion_tokens, probabilities, embedding
 FROM answers LEFT JOIN probabilities USING (image, model, prompt) LEFT JOIN refusals USING (image, model, prompt)
@@ -59,19 +72,29 @@ log = logging.getLogger(__name__)
 class RawLabelCache:
     """Raw labels by image digest, for one model and prompt version. Several processes can share the file.
 
-    An image without a raw label under ``prompt`` gets the one under ``earlier_prompt``, if there is one.
+    An image without a raw label under ``prompt`` gets one under the ``inherited`` keys, unless another prompt has
+    claimed these.
     """
 
-    def __init__(self, database: sqlite3.Connection, model: str, prompt: str, earlier_prompt: str | None) -> None:
+    def __init__(self, database: sqlite3.Connection, model: str, prompt: str, inherited: Sequence[str]) -> None:
         self._database = database
         self._key = (model, prompt)
-        self._earlier_key = (model, earlier_prompt)
+        heirs = {key: database.execute(_FIND_HEIR, (model, key)).fetchone() for key in inherited}
+        self._keys = [self._key, *((model, key) for key, heir in heirs.items() if heir in (None, (prompt,)))]
+        self._unclaimed = [(prompt, model, key) for key, heir in heirs.items() if heir is None]
+
+    def claim_inherited(self) -> None:
+        """Keep the inherited raw labels from other servers. A mistyped address must not do this."""
+        if self._unclaimed:
+            with self._database:
+                self._database.executemany(_INSERT_HEIR, self._unclaimed)
+            self._unclaimed = []
 
     def find(self, digests: Iterable[str]) -> dict[str, RawLabel]:
         """Return the cached raw labels by image digest."""
         raw_labels = {}
         for digest in set(digests):
-            for key in (self._key, self._earlier_key):
+            for key in self._keys:
                 if row := self._database.execute(_FIND, (digest, *key)).fetchone():
                     raw_labels[digest] = _raw_label_of(*row)
                     break
@@ -89,6 +112,7 @@ class RawLabelCache:
             if label.probabilities
         ]
         refused = [(digest, *self._key) for digest, label in raw_labels.items() if label.failure == "refused"]
+        self.claim_inherited()
         with self._database:
             self._database.executemany(_DELETE_REFUSED, [(digest, *self._key) for digest in raw_labels])
             self._database.executemany(_INSERT, rows)
@@ -105,7 +129,7 @@ def _raw_label_of(
 
 @contextlib.contextmanager
 def open_cache(
-    path: Path, *, model: str, prompt: str, earlier_prompt: str | None = None, store: Path = DEFAULT_STORE
+    path: Path, *, model: str, prompt: str, inherited: Sequence[str] = (), store: Path = DEFAULT_STORE
 ) -> Iterator[RawLabelCache]:
     """Open the cache in the SQLite file ``path``, which is created if it is missing.
 
@@ -125,10 +149,12 @@ def open_cache(
             database.execute(_TABLE)
             database.execute(_PROBABILITIES_TABLE)
             database.execute(_REFUSALS_TABLE)
+            database.execute(_HEIRS_TABLE)
             _adopt_raw_labels(database, store / EARLIER_FILE)
+            cache = RawLabelCache(database, model, prompt, inherited)
         except sqlite3.Error as error:
             raise _unusable(path, error) from None
-        yield RawLabelCache(database, model, prompt, earlier_prompt)
+        yield cache
 
 
 def adopt_store(store: Path, path: Path) -> None:

@@ -1,7 +1,7 @@
 """Decide which cached raw labels of an API are valid for a labelling.
 
-A raw label belongs to what the operator asked for: model, classes, descriptions, detail and request parameters. The
-prompt's wording is not part of the key, so that it can improve without anybody paying again.
+A raw label belongs to what the operator asked for: server, model, classes, descriptions, detail and request parameters.
+The prompt's wording is not part of the key, so that it can improve without anybody paying again.
 """
 
 from __future__ import annotations
@@ -15,8 +15,10 @@ from urllib.parse import urlsplit
 from fedbus.agents.labeller.cache import RawLabelCache, open_cache
 from fedbus.agents.labeller.costs import read_models
 from fedbus.agents.labeller.prompt import Prompt
-from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.labeller.settings import LabellerSettings, is_openai
 
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+_THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
 _SOLD_MODELS = re.compile(r"(?:^|[/:.])(?:(?:chat)?gpt-\d|o\d\b|claude-|gemini-)", re.IGNORECASE)
 """Models without public weights. A local server with such a model is a proxy for a paid API."""
 # Released versions hashed their prompt into the key. These are its parts, which must never change.
@@ -34,10 +36,25 @@ def open_raw_labels(prompt: Prompt, model: str, settings: LabellerSettings) -> A
     suffix = _request_suffix(settings)
     question = [prompt.names, sorted(prompt.described.items())]
     key = f"classes-{prompt.detail}-{_digest(question)}{suffix}"
+    inherited = [key]
     # The first prompt had no descriptions.
-    takes_earlier = not prompt.described and _trusts_earlier_labels(model, settings)
-    earlier_key = _first_key(prompt) + suffix if takes_earlier else None
-    return open_cache(settings.cache, model=model, prompt=key, earlier_prompt=earlier_key)
+    if not prompt.described and _trusts_earlier_labels(model, settings):
+        inherited.append(_first_key(prompt) + suffix)
+    with_server = f"{key}-at-{_server_key(settings.base_url())}"
+    return open_cache(settings.cache, model=model, prompt=with_server, inherited=inherited)
+
+
+def _server_key(base_url: str | None) -> str:
+    """Return a digest of an API's host, port and path.
+
+    Login and query are left out, so that a new password costs no labels. The digest hides a secret in the path.
+    """
+    if is_openai(base_url):
+        return "openai"
+    url = urlsplit(base_url or "")
+    host = "localhost" if url.hostname in _THIS_MACHINE else url.hostname
+    port = None if url.port == _DEFAULT_PORTS[url.scheme] else url.port
+    return _digest([host, port, url.path.rstrip("/")])
 
 
 def prompt_version(prompt: Prompt, settings: LabellerSettings) -> str:

@@ -340,6 +340,9 @@ async def batch_labeller(
                 raise
             finally:
                 await labeller.close(finish=finish)
+            if not api.requests:
+                # The cache had all answers. Otherwise, the server's first answer has claimed them.
+                cache.claim_inherited()
             log.info("%d requests to %s", api.requests, spec.model)
 
 
