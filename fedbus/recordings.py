@@ -24,7 +24,7 @@ from fedbus.tools.analysis.what_if import Influence, OtherAggregation, OtherRoun
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.views.doubts import earlier_result
 from fedbus.tools.views.run import RunView
-from fedbus.tools.views.user_results import user_results
+from fedbus.tools.views.user_results import users_of_result
 
 if TYPE_CHECKING:
     from pandas import DataFrame
@@ -92,7 +92,8 @@ class Recording:
         """
         if name in ("rounds", "classes"):
             self._note_details(every_round=name == "classes")
-        return as_frame(table_of(self.view, name, lambda: user_results(self._recorded.events, self._details)))
+        events = self._recorded.events
+        return as_frame(table_of(self.view, name, lambda: users_of_result(self.view, events, self._details)))
 
     def _note_details(self, *, every_round: bool) -> None:
         """Load the confusion matrices of evaluations into ``view``, which derives the results by class from them.

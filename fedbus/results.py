@@ -26,7 +26,7 @@ from fedbus.tools.analysis.report.text import choice_line, result_line
 from fedbus.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.tools.views.run import RunView
-from fedbus.tools.views.user_results import NoUserResultsError, user_results
+from fedbus.tools.views.user_results import NoUserResultsError, users_of_result
 
 
 @dataclass(frozen=True)
@@ -122,5 +122,5 @@ def report_of(view: RunView, details: EvaluationDetails | None, events: Sequence
     """
     users = None
     with contextlib.suppress(NoUserResultsError):
-        users = user_results(events, details)
+        users = users_of_result(view, events, details)
     return Report(**dict(report.build_report(view, details, users=users)))

@@ -128,7 +128,7 @@ class Fedbus:
             go: Start the first round too. Otherwise call ``Run.start_round``.
             from_run: An earlier run to continue: its model, data and settings, except for settings given here.
             from_round: The round of ``from_run`` whose model to use, 0 for its base model, or ``"best"``. By default,
-                its newest model is used.
+                its result is used.
             data: Photos, a table or texts, or the result of ``fedbus.prepare`` or its folder. By default, the run
                 trains on the sample. Without the settings ``users`` and ``examples_per_user``, they fit the data.
             model: A pretrained model for photos or texts, as in the setting ``sources.model``, a folder that
@@ -408,8 +408,9 @@ class Run:
         have_all_replied = isinstance(stored.event.data, UserJoined) and all(
             site.joined for site in self.view.real_users.values()
         )
-        if self._is_current and have_all_replied and (lines := refusal_of(self.view)):
-            logging.getLogger(__name__).warning("%s", "\n".join(lines))
+        if self._is_current and have_all_replied:
+            for line in refusal_of(self.view):
+                logging.getLogger(__name__).warning("%s", line)
 
     async def _until_read(self, sequence: int) -> None:
         await self._until(lambda: self._last_read >= sequence)

@@ -89,7 +89,7 @@ class Simulation:
         """
         if name != "user_results":
             return self.recording.table(name)
-        # This table needs each user's predictions with the last model, or with personal models. No event contains them,
+        # This table needs each user's predictions with the result, or with personal models. Events may lack them,
         # so they are computed now from the examples, which a simulation still has in memory.
         events = list(self._bus.log)
         results = run_to_end(measure_users(self._bus, events, alone=False, workers=1))

@@ -167,9 +167,8 @@ def simulate(
     elif not own_data:
         # Warn if the model is no better than guessing, or if faults in the data make its scores doubtful.
         models = run_to_end(find_models(simulated.bus, simulated.started))
-        judged_round = models.result_round or simulated.finished.rounds
         fitted = simulation.recording.view.fit_result if prepared.config.learning.converges else None
-        doubts = run_to_end(find_doubts(simulated.bus, simulated.started, judged_round))
+        doubts = run_to_end(find_doubts(simulated.bus, simulated.started, models.result_round))
         log_doubts(dict.fromkeys((*(fitted.warnings if fitted else ()), *doubts)))
     return simulation
 

@@ -16,7 +16,7 @@ from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_commands import begin_run, cancel_run
-from fedbus.tools.run_control.run_models import BEST
+from fedbus.tools.run_control.run_models import BEST, NEWEST
 from fedbus.tools.run_control.run_sources import DataForModel
 from tests.broker.test_model_export import evaluate, started
 
@@ -25,10 +25,9 @@ async def test_the_chosen_model_of_a_run_that_has_ended_begins_another(bus: Bus,
     before = await started(bus, unique_run)
     await evaluate(bus, before, {1: 0.71, 2: 0.417})
     await cancel_run(bus, unique_run)
-    newest, best = [await successor_of(bus, before, choice, {}) for choice in (None, BEST)]
-    assert (newest.round, best.round) == (2, 1)
-    assert "--round best" in newest.warning
-    assert not best.warning
+    result, newest, best = [await successor_of(bus, before, choice, {}) for choice in (None, NEWEST, BEST)]
+    assert (result.round, newest.round, best.round) == (1, 2, 1)
+    assert not result.warning
     changes = {"rounds": 5, "training": {"learning_rate": 0.01}}
     new = (await successor_of(bus, before, 1, changes)).prepared
     after = await begin_run(bus, f"{unique_run}-2", new.config, new.sources)

@@ -52,7 +52,7 @@ async def test_the_traceback_of_own_code_keeps_its_lines(shell):
 
 
 @pytest.mark.large
-async def test_a_run_that_stops_early_gives_a_site_its_last_and_its_best_model(shell):
+async def test_a_run_that_stops_early_gives_a_site_its_result(shell):
     federation = await Federation.of(shell, "lyon")
     (shell.folder / "study.py").write_text(
         f"{STUDY}\ndef evaluate(p, t): return {{'loss': abs(p[0] - 2)}}\n"
@@ -62,10 +62,10 @@ async def test_a_run_that_stops_early_gives_a_site_its_last_and_its_best_model(s
     lyon = await federation.join("lyon", "--code", "study.py", "--run", "heart")
     await federation.start("heart", "--code", "study.py", "--rounds", "9", "--stop-after", "2")
     assert await lyon.ended() == 0, lyon.said
-    for name, number in ("best", 2), ("model", 4):
-        folder = shell.folder / "lyon" / "heart" / name
-        assert np.fromfile(folder / "parameters.f32", "<f4").tolist() == [number] * 3
-        assert float((folder / "own.txt").read_text()) == number
+    folder = shell.folder / "lyon" / "heart" / "model"
+    assert np.fromfile(folder / "parameters.f32", "<f4").tolist() == [2] * 3
+    assert float((folder / "own.txt").read_text()) == 2
+    assert not folder.with_name("last").exists()
 
     # The metric of the training arrives, and shows a seed that the coordinator did not choose.
     events = await federation.until("heart")

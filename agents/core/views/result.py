@@ -75,6 +75,14 @@ def result_model(scores: Collection[ScoredRound], *, has_ended: bool, shared: in
     return best or newest
 
 
+def result_round(scores: Collection[ScoredRound], newest: int, *, has_ended: bool, shared: int | None) -> int:
+    """Return the round whose model a command takes by default. Until a trained one is scored, it is the ``newest``."""
+    if shared is not None:
+        return shared
+    model = result_model(scores, has_ended=has_ended, shared=None)
+    return model.round if model and model.round > 0 else newest
+
+
 def result_of(model: ScoredRound, base: ScoredRound | None, has: RunContents, *, has_stop_rule: bool) -> RunResult:
     """Return the figures of the ``result_model``."""
     is_independent = has_stop_rule and model.halves is not None

@@ -1,5 +1,5 @@
 /**
- * Computes each user's accuracy with the base model and with the newest model, from the events of a run, and summarises
+ * Computes each user's accuracy with the base model and with the run's result, from its events, and summarises
  * these accuracies. There are two methods:
  * - `held-back`: the run has excluded some of each user's own examples from training (the setting `held_back`). Clients
  *   still predict them in each task, which measures the model that the task starts from.
@@ -94,7 +94,9 @@ export async function userResults(
   if (started.config.held_back && !ditto) {
     const { error_rate } = started.config.labelling;
     const provider = dataOf(entries, 'fedbus.images.labelled')[0]?.provider;
-    const results = await onHeldBack(entries, started.base_model.sha256, labelled, pause);
+    // Personal models are always the newest ones.
+    const until = personal ? undefined : roundOfDetails;
+    const results = await onHeldBack(entries, started.base_model.sha256, labelled, pause, until);
     // The provider `truth` uses the dataset's labels, and makes the share `error_rate` of them wrong on purpose.
     if (results !== null) return { ...results, personal, wrong_labels: provider === 'truth' ? error_rate : 0 };
   }
@@ -141,13 +143,14 @@ function byClass(labelled: Labelled, { base, updated }: ClassResults, round: num
 
 /**
  * Use the predictions that clients reported for the examples held back from their users. Returns null if fewer than
- * half of the users were measured with the base model and with a later one.
+ * half of the users were measured with the base model and with a later one, up to the round `until`.
  */
 async function onHeldBack(
   entries: readonly Entry[],
   baseDigest: string,
   labelled: Labelled,
   pause: () => Promise<void>,
+  until = Infinity,
 ): Promise<UserResults | null> {
   const { labels } = labelled;
   let parsed = 0;
@@ -165,7 +168,8 @@ async function onHeldBack(
     if (model !== baseDigest && withBase.has(user)) updatesByModel.set(model, (updatesByModel.get(model) ?? 0) + 1);
   }
   const widelyMeasured = [...updatesByModel].filter(([, count]) => 2 * count >= labels.size);
-  const round = Math.max(0, ...widelyMeasured.map(([model]) => roundOfModel.get(model) ?? 0));
+  const rounds = widelyMeasured.map(([model]) => roundOfModel.get(model) ?? 0);
+  const round = Math.max(0, ...rounds.filter((number) => number <= until));
   if (round === 0) return null;
   const withNewest = lastByUser(updates.filter(({ model }) => roundOfModel.get(model) === round));
 

@@ -75,7 +75,6 @@ class RunModel:
         table: schema of the table with the run's data, if they came from one.
         score: score of this model, if it was evaluated.
         best: the run's best round, if any was evaluated.
-        result_round: the round of the run's result, if that is evaluated.
         has_choice: whether the run has evaluated several trained models, among which it has selected the best.
         warning: a sentence for the operator if this model is clearly worse than the best one.
         privacy: sentences on the run's secure aggregation and noise, if it had any.
@@ -103,7 +102,6 @@ class RunModel:
     table: TableSchema | None = None
     score: Score | None = None
     best: ScoredRound | None = None
-    result_round: int | None = None
     has_choice: bool = True
     warning: str = ""
     privacy: str = ""
@@ -142,7 +140,7 @@ async def fetched_model(
     """Yield the chosen model of a run, with its files in a temporary folder.
 
     Args:
-        choice: the model's round: its number, ``best``, or None for the default, which is usually the newest.
+        choice: the model's round: its number, ``best``, or None for the run's result.
         artifacts: folders of artifacts on this machine. Recordings lack the frozen weights, which one of them may have.
         for_eight_bits: whether to fetch the clients' 8-bit backbone too, if it is available.
 
@@ -174,8 +172,8 @@ async def fetched_model(
     scored = candidates.scores.get(number)
     content = await bus.objects.get(model)
     fitted = None
-    # Only a fit has coefficients, and they describe its last model, which ``pick(None)`` returns.
-    if has.coefficients and number == candidates.pick(None):
+    # Only a fit has coefficients, and they describe its last model.
+    if has.coefficients and number == candidates.newest:
         fitted = await read_result(bus.objects, await events_so_far(bus, started.run, ModelPublished))
     with temporary_folder("export") as folder:
         local_files = _files_in(artifacts)
@@ -197,7 +195,6 @@ async def fetched_model(
             score=scored.score if scored else None,
             result=scored.reported if scored and scored.halves and started.config.has_stop_rule else None,
             best=candidates.best,
-            result_round=candidates.result_round,
             has_choice=len(candidates.scores.keys() - {0}) > 1,
             warning=candidates.warning(number),
             privacy=model_privacy_in_words(started),

@@ -26,7 +26,7 @@ from fedbus.tools.run_control.run_lookup import RECORDING, RunSource, events_so_
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.views.photos import Photos
 from fedbus.tools.views.run import RunView
-from fedbus.tools.views.user_results import NoUserResultsError, user_results
+from fedbus.tools.views.user_results import NoUserResultsError, users_of_result
 from fedbus.tools.views.user_statistics import UserResults
 
 
@@ -118,7 +118,7 @@ async def save_report(
     is_measured = users is not None
     if users is None:
         try:
-            users = user_results(events, details)
+            users = users_of_result(view, events, details)
         except NoUserResultsError as error:
             # An error without a hint is nothing that the operator could change, so it is not shown.
             why_no_users = f"{error.message}: {error.hint}" if error.hint else ""

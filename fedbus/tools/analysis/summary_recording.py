@@ -66,13 +66,9 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
         return []
     dataset = await read_document(bus, started.dataset, RunDataset)
     models = await find_models(bus, started)
-    newest_round = models.pick(None)
-    rounds = {0, newest_round}
+    rounds = {0, models.newest, models.result_round}
     if models.best:
         rounds.add(models.best.round)
-    # This is another round only if the base model is the best.
-    if chosen := models.result_round:
-        rounds.add(chosen)
     refs: list[Ref | None] = [started.dataset, started.artifacts, dataset.truth]
     # Fits and own code have no ONNX graph. A fit has a table of results instead.
     if started.config.has_graph:

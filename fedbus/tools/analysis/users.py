@@ -3,7 +3,7 @@
 Up to three models are compared for each user:
 
 1. The base model.
-2. The newest model, or the user's personal version of it if the run has trained one, as Ditto does.
+2. The run's result, or the user's personal version of it if the run has trained one, as Ditto does.
 3. On request, a model that is trained here on the user's examples alone.
 
 If the run has held-back examples, the models predict these. Otherwise, the accuracy is an estimate: each class's
@@ -63,15 +63,18 @@ Progress = Callable[[int, int], None]
 """Called with the number of measured users and that of all users."""
 
 
-async def results_from_events(bus: EventBus, events: Sequence[Stored]) -> UserResults:
-    """Return the accuracy for each user, as far as it follows from the events.
+async def results_from_events(bus: EventBus, events: Sequence[Stored], number: int | None = None) -> UserResults:
+    """Return the accuracy for each user after a round, by default the result's, as far as it follows from the events.
 
     Raises:
         NoUserResultsError: the events do not suffice. The message has the reason.
     """
-    newest = RunView.of(events).newest_evaluation
-    details = await read_document(bus, newest.details, EvaluationDetails) if newest and newest.details else None
-    return user_results(events, details)
+    view = RunView.of(events)
+    number = number or view.result_round
+    evaluation = view.evaluations.get(number)
+    ref = evaluation.details if evaluation else None
+    details = await read_document(bus, ref, EvaluationDetails) if ref else None
+    return user_results(events, details, number)
 
 
 def _check_training_alone(started: RunStarted) -> None:
@@ -93,12 +96,18 @@ def _check_training_alone(started: RunStarted) -> None:
 
 
 async def measure_users(
-    bus: EventBus, events: Sequence[Stored], *, alone: bool, workers: int, progress: Progress = lambda done, total: None
+    bus: EventBus,
+    events: Sequence[Stored],
+    *,
+    alone: bool,
+    workers: int,
+    progress: Progress = lambda done, total: None,
+    is_last_round: bool = False,
 ) -> UserResults:
-    """Return the accuracy for each user with the base model, the newest model and, if ``alone``, an own model.
+    """Return the accuracy for each user with the base model, the run's result and, if ``alone``, an own model.
 
     If the run held back examples, all models predict these. Otherwise, they predict the held-out examples. Results that
-    follow from the events are not computed again.
+    follow from the events are not computed again. With ``is_last_round``, the last model replaces the result.
 
     Raises:
         NoUserResultsError: the accuracy for each user cannot be computed. The message has the reason.
@@ -108,21 +117,22 @@ async def measure_users(
     config = users.started.config
     if alone:
         _check_training_alone(users.started)
-    # The events have the shared model's held-out accuracy by class. The newest model has to predict again only for
+    # The events have the shared model's held-out accuracy by class. The model has to predict again only for
     # held-back examples, or if the users have personal models.
-    needs_newest = config.held_back > 0 or users.have_models
-    if not alone and not needs_newest:
-        return await results_from_events(bus, events)
-    specs = {data.spec.sha256: await _lone_spec(bus, data) for data in _payloads(events, RoundPlanned)}
+    needs_model = config.held_back > 0 or users.have_models
     models = {0: users.started.base_model, **{data.round: data.model for data in _payloads(events, ModelPublished)}}
-    newest_round = max(models)
-    if not specs or newest_round == 0:
+    # Only the personal models of the last round are kept.
+    number = max(models) if is_last_round or users.have_models else RunView.of(events).result_round
+    if number == 0:
         raise NoUserResultsError("no round has a model yet")
-    from_events = None if needs_newest else await results_from_events(bus, events)
-    base, newest = [np.frombuffer(await bus.objects.get(ref), "<f4") for ref in (models[0], models[newest_round])]
+    from_events = None if needs_model else await results_from_events(bus, events, number)
+    if from_events is not None and not alone:
+        return from_events
+    specs = {data.spec.sha256: await _lone_spec(bus, data) for data in _payloads(events, RoundPlanned)}
+    base, trained = [np.frombuffer(await bus.objects.get(ref), "<f4") for ref in (models[0], models[number])]
     measurement = _Measurement(
         base=base,
-        newest=newest if needs_newest else None,
+        trained=trained if needs_model else None,
         held_back=_held_back(users) if config.held_back else None,
         tasks=_trained_tasks(events) if alone else None,
         specs=specs,
@@ -147,7 +157,7 @@ async def measure_users(
         inputs = RoundInputs(any_spec, base.tobytes(), None)
         with Elastic(_LoneLearner(run_data, measurement), workers) as pool:
             measured = dict(_measured(pool.train(tasks, inputs), len(tasks), progress))
-    return _results(users, newest_round, measured, alone=alone, from_events=from_events)
+    return _results(users, number, measured, alone=alone, from_events=from_events)
 
 
 @dataclass(frozen=True)
@@ -157,7 +167,7 @@ class _MeasuredUser(TrainedUpdate):
     Attributes:
         measured: the number of examples on which the accuracy was measured.
         correct: for each model, the number of correct predictions, or its expected value from ``_by_class``. The base
-            and the newest model come first, if they are measured. Any model trained alone comes last.
+            and the run's model come first, if they are measured. Any model trained alone comes last.
     """
 
     measured: int = 0
@@ -170,7 +180,7 @@ class _Measurement:
 
     Attributes:
         base: the trainable parameters of the base model.
-        newest: those of the newest model. None: only the models trained alone are measured.
+        trained: those of the run's model. None: only the models trained alone are measured.
         states: the parameters of each user's personal model.
         personal: the names with which personal parameters begin, if only some are personal.
         held_back: the indices of the examples that were held back from each user. Without them, the accuracy is
@@ -180,7 +190,7 @@ class _Measurement:
     """
 
     base: Vector
-    newest: Vector | None
+    trained: Vector | None
     held_back: Mapping[str, frozenset[int]] | None
     tasks: Mapping[str, Sequence[TaskAssigned]] | None = None
     specs: Mapping[str, TaskSpec] = field(default_factory=dict)
@@ -211,7 +221,9 @@ class _LoneLearner(EngineLearner):
         """Collect the models to compare for the task's user, and count what each gets right."""
         examples = self._examples(task)
         measurement = self._measurement
-        models = [] if measurement.newest is None else [measurement.base, self._model_of(task.user, measurement.newest)]
+        models = []
+        if measurement.trained is not None:
+            models += [measurement.base, self._model_of(task.user, measurement.trained)]
         if measurement.tasks is not None:
             models.append(self._trained_alone(measurement.tasks.get(task.user, ()), examples))
         if self._measurement.held_back is None:
@@ -221,14 +233,14 @@ class _LoneLearner(EngineLearner):
         # The placeholders are an update's bytes, digest, norm and metrics.
         return _MeasuredUser(task.user, b"", "", 0.0, None, measured=measured, correct=correct)
 
-    def _model_of(self, user: str, newest: Vector) -> Vector:
+    def _model_of(self, user: str, shared: Vector) -> Vector:
         """Return the model that a user has after the run."""
         state = self._measurement.states.get(user)
         if state is None:
-            return newest
+            return shared
         is_personal = personal_parameters(self._manifest.trainable, self._measurement.personal)
         # Without a mask of personal parameters, the state is a whole model.
-        return state if is_personal is None else np.where(is_personal, state, newest)
+        return state if is_personal is None else np.where(is_personal, state, shared)
 
     def _trained_alone(self, tasks: Sequence[TaskAssigned], examples: Tensor) -> Vector:
         """Return the base model after training it on these tasks of one user, one after the other."""
@@ -280,22 +292,22 @@ class _LoneLearner(EngineLearner):
 
 def _results(
     users: LabelledUsers,
-    newest: int,
+    number: int,
     measured: Mapping[str, _MeasuredUser],
     *,
     alone: bool,
     from_events: UserResults | None,
 ) -> UserResults:
-    """Combine the measurements of all users into the results for the round ``newest``."""
+    """Combine the measurements of all users into the results for the round ``number``."""
     if from_events is not None:
         # The events gave the accuracies of the shared models, so ``correct`` has only the model trained alone.
         lone_results = [measured[user] for user in from_events.users]
         return replace(from_events, alone=np.array([user.correct[0] / user.measured for user in lone_results]))
     counts = np.array([measured[user].measured for user in users.labels], np.int64)
-    # The columns are those of the base model, the newest model and, if requested, the user's own one.
+    # The columns are those of the base model, the run's model and, if requested, the user's own one.
     unmeasured = (0.0, 0.0, 0.0) if alone else (0.0, 0.0)
     columns = np.array([measured[user].correct or unmeasured for user in users.labels]).T
-    return results_of("held-back" if users.started.config.held_back else "classes", newest, users, counts, *columns)
+    return results_of("held-back" if users.started.config.held_back else "classes", number, users, counts, *columns)
 
 
 def _measured(results: Iterator[TrainedUpdate], count: int, progress: Progress) -> Iterator[tuple[str, _MeasuredUser]]:

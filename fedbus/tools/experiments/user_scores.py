@@ -33,7 +33,8 @@ def write_users(bus: EventBus, events: Sequence[Stored], recording: Path, worker
     """Measure the users on their held-back examples, and write a row for each. The file is empty if none has any."""
     text = ""
     with suppress(NoUserResultsError):
-        results = run_to_end(measure_users(bus, events, alone=False, workers=workers))
+        # Sweeps compare methods after the same number of rounds.
+        results = run_to_end(measure_users(bus, events, alone=False, workers=workers, is_last_round=True))
         text = as_csv(results_table(results))
     USER_SCORES.write(users_file(recording), text.encode())
 

@@ -74,7 +74,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
 
     Args:
         started: start event of the other run, which may still be running.
-        choice: the round whose model to continue with: its number, ``best``, or ``None`` for the newest.
+        choice: the round whose model to continue with: its number, ``best``, or ``None`` for the run's result.
         changes: settings that differ from the other run's, structured like a run file. ``rounds`` counts only the new
             rounds.
 

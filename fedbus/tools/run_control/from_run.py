@@ -46,7 +46,7 @@ class Successor:
 
     Attributes:
         scored: that model's round with its score, or ``None`` if it was not evaluated.
-        warning: a sentence if no round was chosen and the newest model is clearly worse than the best, else empty.
+        warning: a sentence if no round was chosen and the result is clearly worse than the best model, else empty.
         prepared: settings of the new run, and the sources of its data and model.
         notes: sentences on what the sites do not take over, and on sites that have trained the model but withdrawn.
     """
@@ -74,7 +74,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
 
     Args:
         started: start event of the other run, which may still be running.
-        choice: the round whose model to use: its number, ``best``, or ``None`` for the newest.
+        choice: the round whose model to use: its number, ``best``, or ``None`` for the run's result.
         changes: settings that differ from the other run's, structured like a run file. ``sources`` names new data.
 
     Raises:

@@ -27,7 +27,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.interfaces import Copies
 from fedbus.agents.core.learning.task_types.image_classification import ImageClassification
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
-from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
@@ -101,7 +101,7 @@ async def _held_out_photos(bus: EventBus, started: RunStarted, models: RunModels
     if not number or not reports_agreement(started):
         return None
     # While the run goes on, its page asks every few seconds, which is too often to fetch all held-out photos.
-    if await bus.newest(filter_of(RunFinished, run=started.run)) is None:
+    if not models.has_ended:
         return None
     stored = await bus.newest(filter_of(ModelEvaluated, run=started.run, round=str(number)))
     evaluated = stored.event.data if stored else None

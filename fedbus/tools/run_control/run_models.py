@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Literal
 
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunFinished, RunStarted
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.core.views.model_choice import CHOICE_EVENTS, ModelChoice
-from fedbus.agents.core.views.result import result_model
+from fedbus.agents.core.views.result import result_round
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
@@ -19,8 +19,9 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.tools.run_control.run_lookup import events_so_far
 
 BEST: Literal["best"] = "best"
-RoundChoice = int | Literal["best"] | None
-"""The number of a round, ``best``, or ``None`` for the newest."""
+NEWEST: Literal["newest"] = "newest"
+RoundChoice = int | Literal["best", "newest"] | None
+"""The number of a round, ``BEST``, ``NEWEST``, or ``None`` for the run's result."""
 
 
 class ModelUnknownError(FedbusError):
@@ -46,6 +47,9 @@ class RunModels:
     shared: int | None = None
     """If a website's visitors train the run: the round whose model the website uses. It counts as the newest, although
     later models may exist that were withheld or undone. It is None for other runs."""
+    has_ended: bool = False
+    are_steps: bool = False
+    """Whether the models are the steps of a fit, whose last one is the result even without a score."""
 
     @property
     def best(self) -> ScoredRound | None:
@@ -53,15 +57,17 @@ class RunModels:
         return best_round(scored for number, scored in self.scores.items() if number in self.models)
 
     @property
-    def result_round(self) -> int | None:
-        """The round that is the run's result if the run ends now, or ``None`` without its score."""
-        model = result_model(self.scores.values(), has_ended=True, shared=self.shared)
-        return model.round if model else None
+    def newest(self) -> int:
+        """The last round with a model, or the ``shared`` one."""
+        return max(self.models) if self.shared is None else self.shared
 
     @property
-    def result_choice(self) -> int | None:
-        """The choice for ``pick`` that selects the run's result: the newest model, unless one was evaluated."""
-        return self.result_round if self.result_round in self.models else None
+    def result_round(self) -> int:
+        """The round of the run's result."""
+        if self.are_steps:
+            return self.newest
+        kept = [scored for number, scored in self.scores.items() if number in self.models]
+        return result_round(kept, self.newest, has_ended=self.has_ended, shared=self.shared)
 
     def pick(self, choice: RoundChoice) -> int:
         """Return the number of the chosen round.
@@ -78,8 +84,9 @@ class RunModels:
                     hint=f"choose one of its rounds: {listed(self.models)}",
                 )
             return best.round
-        newest = max(self.models) if self.shared is None else self.shared
-        number = newest if choice is None else choice
+        if choice == NEWEST:
+            return self.newest
+        number = self.result_round if choice is None else choice
         if number not in self.models:
             lacks = "no longer keeps the" if number in self.expired else "has no"
             raise ModelUnknownError(f"{self.run} {lacks} model of round {number}", hint=f"it has {listed(self.models)}")
@@ -123,7 +130,9 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     gone = expired_in([started, *(item.event.data for item in events)])
     kept = {number: model for number, model in models.items() if model.sha256 not in gone}
     shared = choice.round if started.config.population.shares_model else None
-    return RunModels(started.run, kept, scores, models.keys() - kept.keys(), shared)
+    has_ended = any(isinstance(item.event.data, RunFinished) for item in events)
+    expired = models.keys() - kept.keys()
+    return RunModels(started.run, kept, scores, expired, shared, has_ended, started.config.learning.converges)
 
 
 def listed(models: Collection[int]) -> str:

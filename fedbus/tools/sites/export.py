@@ -1,4 +1,4 @@
-"""Export a finished run's last and best model at a site, with the code of ``fedbus model export``.
+"""Export a finished run's result at a site, with the code of ``fedbus model export``.
 
 That code reads from a bus, and a site has no access to the coordinator's. So it gets a bus in memory, with the events
 that the site has followed and the objects that it has downloaded.
@@ -48,7 +48,7 @@ _STATE_WARNING = (
 
 
 def export_models(events: EventLog, participant: Participant) -> dict[int, Path]:
-    """Write a run's last model into ``model``, and a better one of an earlier round into ``best``.
+    """Write a run's result into ``model``, and into ``last`` a later model that belongs to the state of own code.
 
     Call it outside of an event loop. It returns the folders by round. A study has only its paper, in ``report``.
 
@@ -66,7 +66,6 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     own_schema = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
     doubts = _doubts(run)
     shared = _shared_objects(run)
-    # A fit's rounds are only iterations towards one result, so it has no best round.
     fit_result = result_in(events)
     if fit_result:
         shared.append(fit_result)
@@ -76,12 +75,8 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
 
     # Listing the models needs only the events, so this bus gets no objects.
     found = asyncio.run(find_models(_bus_with(events, run, []), started))
-    # ``pick(None)`` returns the newest round.
-    last = found.pick(None)
-    folders = {last: folder / "model"}
-    # Skip ``best`` if that is the base model, or if it is the last model anyway.
-    if found.best and found.best.round and not fit_result:
-        folders.setdefault(found.best.round, folder / "best")
+    last = found.newest
+    folders = {found.result_round: folder / "model"}
     # What the site's own code keeps between rounds can be a part of the model, like the batch norms of FedBN. Copy that
     # state before ``run.folder`` is deleted.
     state = participant.state_after(last) if started.config.learning.has_own_training else None
@@ -90,6 +85,8 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
             file.write(state)
         log.info("%s: the state of round %d is in %s", started.run, last, folder / STATE_FILE)
         doubts.append(_STATE_WARNING)
+        # The site has dropped the states of earlier rounds, so only the last model fits this one.
+        folders.setdefault(last, folder / "last")
 
     async def write(number: int, out: Path) -> None:
         bus = _bus_with(events, run, [*shared, found.models[number]])

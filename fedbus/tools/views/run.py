@@ -39,7 +39,7 @@ from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_rounds, name_of, rounds_in
-from fedbus.agents.core.views.result import RunResult, result_model, result_of
+from fedbus.agents.core.views.result import RunResult, result_model, result_of, result_round
 from fedbus.agents.core.views.status import RunPhase
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -266,6 +266,18 @@ class RunView(RunPhase):
         if model is None or self.started is None or self.has.only_guesses(model.round):
             return None
         return result_of(model, scored.get(0), self.has, has_stop_rule=self.started.config.has_stop_rule)
+
+    @property
+    def newest_model_round(self) -> int:
+        """The last round that has a model, or 0."""
+        return max((number for number, round_ in self.rounds.items() if round_.rules.published), default=0)
+
+    @property
+    def result_round(self) -> int:
+        """The round of the run's result, also if no model has a score."""
+        shared = self.visitors.shared_round if self.visitors else None
+        has_ended = self.finished is not None
+        return result_round(self.scored.values(), self.newest_model_round, has_ended=has_ended, shared=shared)
 
     @property
     def held_out_accuracy(self) -> dict[int, float]:

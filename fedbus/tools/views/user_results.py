@@ -1,4 +1,4 @@
-"""The accuracy for each user with the base model and with the newest model, computed from the events of a run.
+"""The accuracy for each user with the base model and with the run's result, computed from the events of a run.
 
 It is measured in one of two ways:
 
@@ -8,7 +8,7 @@ It is measured in one of two ways:
 - ``classes``: on the server's held-out examples, which belong to no user. The accuracy of each class counts as often as
   that class occurs among the user's labels.
 
-If the users have personal models, these take the place of the newest model. Only the first way can measure them, and
+If the users have personal models, these take the place of that result. Only the first way can measure them, and
 only if clients predict with them. Hostile users are left out.
 
 ``browser_client/src/runs/user_results.ts`` computes the same for the dashboard, and ``tests/vectors/user_results.json``
@@ -39,6 +39,8 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.views.doubts import earlier_result
+from fedbus.tools.views.run import RunView
 from fedbus.tools.views.user_statistics import Floats, MeasuredOn, UserResults
 
 Labels = tuple[int | None, ...]
@@ -116,12 +118,20 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
     return LabelledUsers(started, honest, len(hostile), provider)
 
 
-def user_results(events: Sequence[Stored], details: EvaluationDetails | None) -> UserResults:
+def users_of_result(view: RunView, events: Sequence[Stored], details: EvaluationDetails | None) -> UserResults:
+    """Return the ``user_results`` with the run's result, given the ``details`` of its newest evaluation."""
+    if earlier := earlier_result(view):
+        return user_results(events, view.result_details, earlier.round)
+    return user_results(events, details)
+
+
+def user_results(events: Sequence[Stored], details: EvaluationDetails | None, number: int | None = None) -> UserResults:
     """Return the accuracy for each user.
 
     Args:
         events: the events of one run.
-        details: the details of its newest evaluation, if known.
+        details: the details of the round's evaluation, if known.
+        number: the round, by default the newest. Personal models are always the newest ones.
 
     Raises:
         NoUserResultsError: the events do not suffice. The message has the reason.
@@ -129,7 +139,7 @@ def user_results(events: Sequence[Stored], details: EvaluationDetails | None) ->
     users = labelled_users(events)
     # With Ditto, clients predict with the shared model, so their predictions say nothing about the personal ones.
     if users.started.config.held_back and not users.started.config.training.ditto:
-        results = _on_held_back(events, users)
+        results = _on_held_back(events, users, None if users.have_models else number)
         if results is not None:
             return results
     if users.have_models:
@@ -138,13 +148,13 @@ def user_results(events: Sequence[Stored], details: EvaluationDetails | None) ->
             hint="fedbus users measures them, for a run on a bus or in a recording with --include all",
         )
     evaluated = [stored.event.data.round for stored in events if isinstance(stored.event.data, ModelEvaluated)]
-    newest = max(evaluated, default=0)
-    if details is None or not newest:
+    number = number or max(evaluated, default=0)
+    if details is None or not number:
         raise NoUserResultsError("no model of a round was evaluated yet")
-    return _by_class(users, details, newest)
+    return _by_class(users, details, number)
 
 
-def _by_class(labelled: LabelledUsers, details: EvaluationDetails, newest: int) -> UserResults:
+def _by_class(labelled: LabelledUsers, details: EvaluationDetails, number: int) -> UserResults:
     """Measure on the held-out examples, weighted by the classes of each user's labels."""
     user_indices, classes = _flat(labelled.labels)
     base, updated = (_accuracies(scores.per_class) for scores in (details.base, details.updated))
@@ -160,11 +170,11 @@ def _by_class(labelled: LabelledUsers, details: EvaluationDetails, newest: int) 
         np.bincount(users_counted, weights=accuracy[classes_counted], minlength=len(labelled.labels))
         for accuracy in (base, updated)
     )
-    return results_of("classes", newest, labelled, measured, before, after)
+    return results_of("classes", number, labelled, measured, before, after)
 
 
-def _on_held_back(events: Sequence[Stored], labelled: LabelledUsers) -> UserResults | None:
-    """Measure on the examples that were held back.
+def _on_held_back(events: Sequence[Stored], labelled: LabelledUsers, until: int | None) -> UserResults | None:
+    """Measure on the examples that were held back, with a model up to the round ``until``.
 
     A comparison needs a user's predictions with the base model and with a later one. The later model is the newest for
     which at least half of the users have both. Return None if there is none, as when rounds select only few users.
@@ -190,7 +200,8 @@ def _on_held_back(events: Sequence[Stored], labelled: LabelledUsers) -> UserResu
     comparable = [update for update in updates if update.user in with_base]
     updates_by_model = Counter(update.base_model for update in comparable if update.base_model != base)
     common_models = [model for model, count in updates_by_model.items() if 2 * count >= len(labels)]
-    newest = max((round_of_model.get(model, 0) for model in common_models), default=0)
+    common_rounds = [round_of_model.get(model, 0) for model in common_models]
+    newest = max((number for number in common_rounds if until is None or number <= until), default=0)
     if not newest:
         return None
     with_newest = {update.user: update for update in comparable if round_of_model.get(update.base_model) == newest}

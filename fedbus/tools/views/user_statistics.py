@@ -30,7 +30,7 @@ class UserResults:
 
     Attributes:
         measured_on: which examples gave the accuracies.
-        round: the round whose model is the newest one that was measured.
+        round: the round of the model that is compared with the base model.
         users: the names of the users.
         examples: the number of labelled examples of each user, int64 [n]. It is the weight in the weighted mean.
         before, after: the accuracy with the base model and with the model of ``round``, 0 to 1, [n].
@@ -82,7 +82,7 @@ class UserSummary(Frozen):
         description="held-back: each user's local test set; classes: test examples, weighted "
         "by the classes of each user's labels"
     )
-    round: int = Field(description="round of the newest model that was measured")
+    round: int = Field(description="round of the model that is compared with the base model")
     users: int = Field(description="number of users that count")
     hostile: int = Field(description="number of Byzantine users, who do not count")
     unmeasured: int = Field(description="number of other users who do not count, as nothing was measured for them")

@@ -4,6 +4,7 @@ import { leastRange } from '../../runs/chance';
 import type { RunContents } from '../../runs/contents';
 import { isMoreBetter, needsClasses } from '../../runs/criterion';
 import { isUndecided, leftOutOf, owedBy, problemOf, userCurves } from '../../runs/real_users';
+import { chosenModel } from '../../runs/result';
 import type { TaskView } from '../../runs/round_view';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
 import type { RealUser } from '../../runs/site_joins';
@@ -181,15 +182,16 @@ function sizesText(
   return sizes.join(', ');
 }
 
-/** Compare the site's latest score with its best one alone, and draw both curves. Their points are [round, value]. */
+/** Compare the site's score of the result with its best one alone, and draw both curves of [round, value]. */
 function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | null {
   const { view } = run.playback;
   const { together, alone, bestAlone } = userCurves(view, site, criterion, until);
   if (together.length === 0) return null;
   const metric = metricBy(criterion, view.kind);
-  const [lastRound, lastValue] = together.at(-1)!;
+  const chosen = until === undefined ? chosenModel(view)?.round : undefined;
+  const [shownRound, shownValue] = together.find(([round]) => round === chosen) ?? together.at(-1)!;
   const [aloneRound, aloneValue = null] = bestAlone ?? [];
-  const heldOut = site.evaluations.get(lastRound)?.examples ?? 0;
+  const heldOut = site.evaluations.get(shownRound)?.examples ?? 0;
   // Training alone begins with the base model, too.
   const fromBase = [...together.filter(([round]) => round === 0), ...alone];
   return (
@@ -197,8 +199,8 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
       <dl class="figures small">
         <Change
           metric={metric}
-          label={lastRound === 0 ? 'base model' : `together, round ${lastRound}`}
-          value={lastValue}
+          label={shownRound === 0 ? 'base model' : `together, round ${shownRound}`}
+          value={shownValue}
           before={aloneValue}
           examples={needsClasses(criterion) ? 0 : heldOut}
         />
@@ -213,7 +215,7 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
         title={`${capital(metric.name)} at ${site.user} by round`}
         xLabel="round"
         height={CHART_HEIGHT}
-        includes={leastRange(metric.spread, lastValue, heldOut)}
+        includes={leastRange(metric.spread, shownValue, heldOut)}
         end={until ?? lastRoundOfAxis(roundsDone(view), roundsNeeded(view))}
         format={metric.text}
         curves={[

@@ -72,7 +72,6 @@ def build_report(
         raise NoSuchRunError("the events of this run do not begin with run.started", hint="check the run's name")
     config = view.started.config
     finished = view.finished
-    criterion = view.criterion
     rounds = [round_view for _, round_view in sorted(view.rounds.items())]
     if finished is not None and finished.status == "completed":
         # Early stopping can complete the run after another round was requested. That round never took place.
@@ -122,7 +121,7 @@ def build_report(
         cost=_cost(view),
         privacy=privacy_of(view),
         base_scored_by=view.base_evaluation.users if view.base_evaluation else (),
-        real_users=tuple(_real_user(user, criterion, view.base) for user in view.real_users.values()),
+        real_users=_real_users(view),
         visitors=visitors_report(view),
         fit=view.fit_result,
         study=view.study_result,
@@ -159,14 +158,21 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
     )
 
 
-def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -> RealUserReport:
-    """Return the report of one site. ``pooled`` is the base model's score over all sites."""
+def _real_users(view: RunView) -> tuple[RealUserReport, ...]:
+    result = view.result_round
+    return tuple(_real_user(user, view.criterion, view.base, result) for user in view.real_users.values())
+
+
+def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None, result: int) -> RealUserReport:
+    """Return the report of one site with the round ``result``. ``pooled`` is the base model's score over all sites."""
     scores = user.scores
-    newest_round = max(scores, default=0)
+    # A site that has missed that round is shown with an earlier one, or else with its newest.
+    until_result = [number for number in scores if number <= result]
+    shown_round = max(until_result, default=0) or max(scores, default=0)
     best = None
     if scores:
         # Find the best round of the model trained alone, by a measure that the run's scores contain.
-        typical = pooled if pooled and pooled.measures() else scores[newest_round]
+        typical = pooled if pooled and pooled.measures() else scores[shown_round]
         best = user.best_alone(leading_measure(criterion, typical))
     return RealUserReport(
         user=user.user,
@@ -176,8 +182,8 @@ def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -
         why_no_scores=user.why_no_scores,
         excused=user.excused,
         base=scores.get(0),
-        round=newest_round or None,
-        together=scores[newest_round] if newest_round else None,
+        round=shown_round or None,
+        together=scores[shown_round] if shown_round else None,
         alone_round=best,
         alone=user.evaluations[best].alone if best else None,
     )

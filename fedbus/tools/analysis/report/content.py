@@ -48,7 +48,7 @@ class RealUserReport(Frozen):
     examples: int | None  # The number of its training examples.
     held_out: int | None  # The number of its held-out examples.
     base: Score | None  # The score of the base model, from which the run starts.
-    round: int | None = Field(description="the newest round that it has scored")
+    round: int | None = Field(description="the round of the run's result, or another if it has not scored that")
     together: Score | None = Field(description="score of that round's model")
     alone_round: int | None = Field(description="its best local-only round; the newest if there are only named means")
     alone: Score | None = Field(description="score of its local-only baseline after so many rounds")

@@ -95,21 +95,24 @@ def sites_table(report: RunReport, has: RunContents) -> TextTable:
 def real_users_table(report: RunReport) -> TextTable:
     """Return a row for each site, with its scores of three models.
 
-    These are the base model, the newest one that all sites have trained ``together``, and the best one that the site
+    These are the base model, the result that all sites have trained ``together``, and the best one that the site
     has trained ``alone`` for comparison.
     """
     sites = report.real_users
     measure = report.metric
-    newest_round = max(site.round or 0 for site in sites)
-    rows = [(*_site_cells(site), *_score_cells(site, measure, newest_round)) for site in sites]
+    scored_rounds = {site.round or 0 for site in sites}
+    number = max(scored_rounds)
+    if report.result and report.result.round in scored_rounds - {0}:
+        number = report.result.round
+    rows = [(*_site_cells(site), *_score_cells(site, measure, number)) for site in sites]
     # ``is_criterion`` is false for a measure that the sites' own code invents. It is unknown whether more is better,
     # so the report has the newest model that was trained alone, instead of the best.
     which = "best" if measure.is_criterion else "newest"
     caption = ""
     if any(site.base or site.round for site in sites):
         caption += f"{measure.name} on each site's test examples."
-    if newest_round:
-        caption += f" Together: the model of round {newest_round}."
+    if number:
+        caption += f" Together: the model of round {number}."
     if any(site.alone for site in sites):
         caption += f" Local-only: the site's own model, trained without the server's step, at its {which} round."
     return TextTable(caption, ("site", "examples", "test", "base", "together", f"{which} local-only"), rows)
@@ -121,11 +124,11 @@ def _site_cells(site: RealUserReport) -> list[str]:
     return [site.user, *counts]
 
 
-def _score_cells(site: RealUserReport, measure: Measure, newest_round: int) -> list[str]:
-    """Return a site's three scores. If it has not scored the newest model, name the round of the one that it has."""
+def _score_cells(site: RealUserReport, measure: Measure, number: int) -> list[str]:
+    """Return a site's three scores. If it has not scored the round ``number``, name the one that it has."""
     base = measure.text(measure.of(site.base), NONE)
     together = measure.text(measure.of(site.together), NONE)
-    if site.round and site.round < newest_round:
+    if site.round and site.round != number:
         together += f" (round {site.round})"
     alone = NONE
     if site.alone:

@@ -51,11 +51,10 @@ def written_models(view: RunView, *, with_newest: bool = True) -> dict[Path, int
 
     The demo's folder itself gets the run's result. If the newest model is another one, it goes into ``NEWEST_FOLDER``.
     """
-    newest = max((round_.number for round_ in view.rounds.values() if round_.published_at), default=0)
+    newest = view.newest_model_round
     if newest == 0:
         return {}
-    result = view.result
-    chosen = result.round if result and result.round > 0 else newest
+    chosen = view.result_round
     models = {Path(): chosen}
     if with_newest and chosen != newest:
         models[Path(NEWEST_FOLDER)] = newest

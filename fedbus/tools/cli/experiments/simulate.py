@@ -47,7 +47,7 @@ from fedbus.tools.run_control.from_run import check_on_server
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_lookup import RECORDING
-from fedbus.tools.run_control.run_models import RoundChoice, find_models
+from fedbus.tools.run_control.run_models import RoundChoice
 from fedbus.tools.run_control.run_sources import RunSources, SiteSources
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.simulation.copied_sources import CopiedSources, copy_sources
@@ -242,8 +242,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     # A failed training still exports its result. A fit has a usable model only if it has completed.
     has_models = simulated.finished.rounds and not simulated.started.config.learning.converges
     if out is not None and (has_models or simulated.finished.status == "completed"):
-        choice = (await find_models(bus, simulated.started)).result_choice
-        async with fetched_model(bus, simulated.started, choice) as model:
+        async with fetched_model(bus, simulated.started, None) as model:
             paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))
             exported = describe_result(model)
     await make_report(bus, run, out, users=await _held_back_results(simulated, workers))
@@ -272,9 +271,9 @@ def _norms_to_clip(simulated: SimulatedBus) -> list[float]:
 
 
 async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResults | None:
-    """Measure the last model on the examples that each user has kept out of training, or return None.
+    """Measure the run's result on the examples that each user has kept out of training, or return None.
 
-    Clients predict only before they train, so no round has done this for the last model.
+    Clients predict only before they train, and a round may select only some of the users.
     """
     if not simulated.started.config.held_back:
         return None

@@ -13,7 +13,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import markdown_text
 from fedbus.tools.analysis.file_score import find_held_out, score_file
-from fedbus.tools.analysis.model_description import describe_best, describe_eight_bits
+from fedbus.tools.analysis.model_description import describe_best, describe_eight_bits, describe_result
 from fedbus.tools.analysis.model_export import (
     DEFAULT_FORMS,
     INFERENCE,
@@ -115,27 +115,17 @@ async def export(
 
 
 def _note_on_round(run: str, model: RunModel, choice: RoundChoice) -> str:
-    """Return a sentence on the exported round, unless it is the expected one."""
+    """Return a sentence on the exported round, unless its number was given."""
     if choice == BEST:
         return f"{run}: {describe_best(model)}"
     if choice is not None:
         return ""
-    # A run that serves a model to web pages while it trains exports that one, which need not be the newest.
     if model.run_shares_model:
         return f"{run}: exporting {name_of(model.round)}, which pages get"
     if model.round == 0:
         return f"{run} has not produced a model yet; exporting its base model"
-    sentences = []
-    if model.result_round and model.result_round != model.round:
-        sentences.append(
-            f"{run}: exporting round {model.round}, the newest. The run's result is round {model.result_round}, "
-            f"which --round {model.result_round} selects"
-        )
-    if model.warning:
-        sentences.append(model.warning)
-    elif model.best and model.best.round not in (model.round, model.result_round):
-        sentences.append(f"{run}: --round best selects {model.best.name}, which is better than round {model.round}")
-    return "\n".join(sentences)
+    about = model.warning or describe_result(model)
+    return f"{run}: {about}" if about else ""
 
 
 app.command()(predict)

@@ -33,7 +33,6 @@ from fedbus.tools.cli.shared.progress_bar import busy_with, progress_bar
 from fedbus.tools.cli.shared.run_source import opened_run, prepared_beside
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
-from fedbus.tools.run_control.run_models import find_models
 
 MOST_NAMED_ROWS = 20
 """Most rows without a prediction that are named. The CSV file shows all of them, by their empty cells."""
@@ -109,10 +108,9 @@ def _graph_of_run(run: str, folder: Path) -> Path:
 
 async def _export_result(run: str, folder: Path) -> None:
     async with opened_run(run, command="model") as source:
-        choice = (await find_models(source.bus, source.started)).result_choice
         artifacts = (DEFAULT_ARTIFACTS, *prepared_beside(run), *all_pretrained())
         with busy_with(f"loading the model of {run}"):
-            async with fetched_model(source.bus, source.started, choice, artifacts=artifacts) as model:
+            async with fetched_model(source.bus, source.started, None, artifacts=artifacts) as model:
                 if model.main_format != ExportFormat.ONNX:
                     raise PredictionError(
                         f"only the code that has trained {model.run} can run its model",

@@ -70,6 +70,8 @@ async def _build_dashboard() -> None:
     )
     _, problem = await process.communicate()
     if process.returncode:
-        log.error("building the dashboard failed:\n%s", problem.decode(errors="replace").strip())
+        log.error("building the dashboard failed:")
+        for line in problem.decode(errors="replace").strip().splitlines():
+            log.error("%s", line)
     else:
         log.info("the dashboard was rebuilt: reload it in the browser")

@@ -32,7 +32,7 @@ FromRound = Annotated[
     typer.Option(
         "--round",
         metavar="ROUND",
-        help="Round whose model --from takes: its number, 0 for the base model, or best. Default: the newest.",
+        help="Round whose model --from takes: its number, 0 for the base model, or best. Default: the run's result.",
     ),
 ]
 

@@ -13,7 +13,7 @@ ModelRound = Annotated[
     typer.Option(
         "--round",
         metavar="ROUND",
-        help="Round whose model to use: its number, 0 for the base model, or best. Default: the newest.",
+        help="Round whose model to use: its number, 0 for the base model, or best. Default: the run's result.",
     ),
 ]
 
