@@ -232,7 +232,9 @@ class Dataset:
         """Return all images, shrunk by skipping rows and columns, so that the shorter side has about `side` pixels."""
         form = self.manifest.form
         step = max(1, min(form.shape[:2]) // side)
-        return np.concatenate([self._read(part, form)[:, ::step, ::step].copy() for part in self.manifest.parts])
+        # The kept lines are symmetric, so that the thumbnail of a turned image is the turned thumbnail.
+        rows, columns = (np.linspace(0, size - 1, -(-size // step)).round().astype(int) for size in form.shape[:2])
+        return np.concatenate([self._read(part, form)[:, rows[:, None], columns] for part in self.manifest.parts])
 
     @property
     def images(self) -> NDArray[np.uint8]:

@@ -1,13 +1,13 @@
 """Decide which examples are held out: the latest on request, whole users if the data name any, and else random ones.
 
-A model that has trained on a person recognises other examples of this person. An evaluation on these examples does not
-show how the model does for new persons.
+Copies stay on one side, and so do the examples of a person. A model that has trained on a person recognises other
+examples of this person, so its score on these does not show how it does for new persons.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Literal
@@ -16,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
+from fedbus.data.example_groups import Groups, Related, sizes_of
 from fedbus.data.owner_groups import TINY_CLASS_SIZE, Counts, Owner, choose_owners, counts_of, owners_of, total_of
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.spellings import folded
@@ -28,6 +29,9 @@ SMALL_CLASS_SHARE = 0.2
 ROW = "row"
 """Value of `--latest` that stands for the order of the source."""
 _LEAK_WARNING = "so the evaluation can be much better than it would be for new users"
+_FEW_GROUPED = 0.05
+_MANY_GROUPS = 20_000
+"""If so small a share of the examples is in groups, or there are so many groups, chance keeps the classes' shares."""
 Split = Literal["by-user", "within-users"]
 
 
@@ -52,11 +56,16 @@ class Splitter:
     latest: str | None = None
 
     def indices(
-        self, users: Sequence[str | None], labels: Sequence[str | None], origin: Origin | None = None
+        self,
+        users: Sequence[str | None],
+        labels: Sequence[str | None],
+        origin: Origin | None = None,
+        find_related: Callable[[], Related] | None = None,
     ) -> tuple[list[int], ...]:
         """Return the shuffled indices of each part: (training, held out), or only (training,) if `share` is None.
 
         `origin` is the table that the examples came from, in which the column `latest` is looked up.
+        `find_related` is called only if neither the users nor the time decide.
 
         `users` and `labels` have the user and the class of each example. No part is empty. Raises PreparationError if
         there are fewer than two examples, or if `split` asks for whole users and none can be held out.
@@ -73,7 +82,15 @@ class Splitter:
         counts = counts_of(owners, labels) if owners else {}
         if held := self.held_out_users(counts):
             return _divided(order, [owner in held for owner in owners])
-        # Hold out random examples, at least one and not all, and then correct the classes that chance has skewed.
+        related = find_related() if find_related else None
+        if related is None:
+            return self._hold_out_at_random(order, labels)
+        parts = self._hold_out_persons(order, labels, related) or self._hold_out_groups(order, labels, related.copies)
+        return parts or self._hold_out_at_random(order, labels)
+
+    def _hold_out_at_random(self, order: list[int], labels: Sequence[str | None]) -> tuple[list[int], list[int]]:
+        """Hold out at least one example and not all, and then correct the classes that chance has skewed."""
+        assert self.share is not None
         drawn = min(max(round(len(order) * self.share), 1), len(order) - 1)
         training = order[drawn:]
         held_out = order[:drawn]
@@ -81,6 +98,36 @@ class Splitter:
         _add_missing_classes(training, held_out, labels)
         _add_missing_classes(held_out, training, labels)
         return training, held_out
+
+    def _hold_out_persons(
+        self, order: list[int], labels: Sequence[str | None], related: Related
+    ) -> tuple[list[int], list[int]] | None:
+        """Hold out whole persons, or return None if none can be without taking a class from the training."""
+        if related.persons is None:
+            return None
+        parts = self._hold_out_groups(order, labels, related.groups)
+        if parts:
+            self.note(f"held out whole persons by {related.column}; --split within-users holds out examples of each")
+        return parts
+
+    def _hold_out_groups(
+        self, order: list[int], labels: Sequence[str | None], groups: Groups
+    ) -> tuple[list[int], list[int]] | None:
+        """Hold out whole groups. Return None if each example is alone, or if no group can be held out."""
+        assert self.share is not None
+        sizes = sizes_of(groups)
+        if sizes.max() == 1:
+            return None
+        is_held_out = np.zeros(len(order), bool)
+        if np.mean(sizes > 1) < _FEW_GROUPED or np.sum(1 / sizes) > _MANY_GROUPS:
+            # Each group follows its first example, which is much faster than weighing the groups.
+            _, held_out = self._hold_out_at_random(order, labels)
+            is_held_out[held_out] = True
+        else:
+            held = choose_owners(counts_of(groups.tolist(), labels), self.share, self.seed)
+            is_held_out[[int(first) for first in held]] = True
+        training, held_out = _divided(order, is_held_out[groups].tolist())
+        return (training, held_out) if training and held_out else None
 
     def _hold_out_latest(
         self, order: list[int], users: Sequence[str | None], labels: Sequence[str | None], origin: Origin | None

@@ -34,6 +34,9 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
     Limits: it misses copies with any edit, and copies in tables with few possible rows. It treats columns as
     independent, so it can be wrong where they follow from each other.
     """
+    # `new_split` is empty if fedbus has divided the data itself, which keeps copies on one side.
+    if not survey.new_split:
+        return
     probes = survey.held_out_sample[:_PROBES]
     twins = _possible_twins(survey, probes)
     is_equal = (survey.examples(probes) == survey.examples(twins)).reshape(len(probes), -1).all(axis=1)
@@ -50,7 +53,7 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
     if survey.inputs and not _exceed_chance(survey, probes, is_copy):
         return
     evidence = f"about {is_copy.mean():.0%} of the held-out examples are copies of training examples"
-    yield finding("copies", evidence, "keep each example once with", "--distinct")
+    yield finding("copies", evidence, "divide all examples anew with", *survey.new_split)
 
 
 def _possible_twins(survey: Survey, probes: Indices) -> Indices:

@@ -8,5 +8,6 @@ turns the content into examples. Readers return their content by part.
 - Tables: `table_use.py` decides what one is for. `table_rows.py` makes vectors of it, and `table_images.py` images.
 - Arrays and Python objects: `named_arrays.py` and `in_memory.py`.
 - Texts: `text_examples.py` for classifiers, and `text_windows.py` for language models.
+- Persons and copies, which stay on one side of the split: `related.py`.
 - Data that are refused: `boxes.py` and `unlearned.py`.
 """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 from fedbus.data.class_names import as_classes, labels_in, unknown_classes_error
 from fedbus.data.errors import PreparationError
@@ -11,6 +12,7 @@ from fedbus.data.examples import Examples, with_classes
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.earlier import EarlierDataset
 from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.related import related_examples
 from fedbus.data.preparing.table_rows import vectors_like, vectors_of
 from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, without_labels
 from fedbus.data.preparing.text_windows import split_windows
@@ -66,7 +68,7 @@ def examples_of(
             # This returns no examples of `other`, which are added below.
             parts = vectors_of(content, options, splitter, classes=classes, values=values, other=held_out, note=note)
         else:
-            parts = _split(vectors_like(content, schema, options, skip_unknown=True, note=note), splitter)
+            parts = _split(vectors_like(content, schema, options, skip_unknown=True, note=note), splitter, options)
         # A separate held-out table is encoded with the schema of the training rows. A class that this schema lacks is
         # an error, unless the schema is that of an earlier dataset.
         users_schema = parts[0].table
@@ -88,7 +90,7 @@ def examples_of(
             parts = [_in_classes(part, classes, note) for part in parts]
         # `others` has the examples of the separate held-out source, or is empty without one.
         first, *others = parts
-        parts = _split(first, splitter)
+        parts = _split(first, splitter, options)
         if not classes:
             # The users' examples then decide on the classes, and the held-out ones must have no others.
             others = [_in_classes(part, labels_in(first.entries), note=None) for part in others]
@@ -126,10 +128,13 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     return remaining
 
 
-def _split(examples: Examples, splitter: Splitter) -> list[Examples]:
+def _split(examples: Examples, splitter: Splitter, options: SourceOptions) -> list[Examples]:
     """Return the shuffled examples of the users, followed by the held-out ones if the splitter has a share."""
     entries = examples.entries
     # The splitter takes classes into account, and a regression target is no class.
     is_continuous = examples.table is not None and isinstance(examples.table.label, ContinuousLabel)
     labels = [None if is_continuous else entry.label for entry in entries]
-    return examples.divided(splitter.indices([entry.user for entry in entries], labels, examples.origin))
+    users = [entry.user for entry in entries]
+    columns = examples.table.columns if examples.table else ()
+    find_related = partial(related_examples, examples.values, columns, examples.origin, options)
+    return examples.divided(splitter.indices(users, labels, examples.origin, find_related))

@@ -30,7 +30,7 @@ DEFAULT_TOKENS = 64
 """Default length of a window of text, in tokens."""
 TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")
 """Options that have an effect on text files."""
-_COMMON_OPTIONS = ("split", "latest", "distinct", "read_as")
+_COMMON_OPTIONS = ("split", "latest", "read_as")
 """Options that are allowed for every source."""
 _FOLDERS = "Folders of images or texts"
 _TABLES = "Tables"
@@ -97,7 +97,7 @@ class SourceOptions:
     """Options for reading a source."""
 
     split: Split | None = _option(
-        "What a fraction holds out if the data name users: whole users, or some examples of every user.",
+        "What is held out if the data name users or persons: whole ones, or some examples of each.",
         f"by-user with at least {MIN_USERS} users",
     )
     latest: str | None = _option(
@@ -105,7 +105,6 @@ class SourceOptions:
         "each user, or of each class if the source is sorted by class.",
         metavar="COLUMN",
     )
-    distinct: bool = _option("Keep one of all examples with the same values and label.", default=False)
     classes_from: int | str | None = _option(
         "Level of the folders that are the classes: 1 for those directly below the source. 1+2 joins the names on two "
         "levels.",
@@ -180,6 +179,8 @@ class SourceOptions:
     )
     known_classes: tuple[str, ...] = ()
     """The classes among which a labeller will choose. Only folders with their names are classes, on any level."""
+    person_column: str | None = None
+    """A column that only the checks of a first preparation have recognised as one of persons."""
 
     @property
     def day_first(self) -> bool | None:

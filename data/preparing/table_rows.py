@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -20,6 +21,7 @@ from fedbus.data.dataset import SkippedEntry
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.related import column_of_persons, related_examples
 from fedbus.data.preparing.row_labels import labels_of, row_entries, users_of
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.column_arrays import object_column
@@ -98,6 +100,10 @@ def vectors_of(
 
     # 3. Choose and encode the inputs.
     input_names = [name for name in table.columns if name not in (label, user)]
+    if splitter.share and not (user or values or options.column):
+        # An id says nothing about the new persons of the test set.
+        person = column_of_persons(Origin(rows.contents, np.arange(len(rows.table)), label), options)
+        input_names = [name for name in input_names if name != person] or input_names
     columns, left_out = _input_columns(rows, input_names, label, values)
     columns = tuple(_with_missing_codes(column, codes) for column in columns)
     fill = options.gaps == "fill"
@@ -106,7 +112,8 @@ def vectors_of(
     # 4. Divide the rows. The split is stratified by class, and a regression target has none.
     strata = [None] * len(rows.labels) if is_regression else rows.labels.tolist()
     users = users_of(rows.table, user)
-    parts = replace(splitter, note=details.append).indices(users, strata, rows.origin)
+    find_related = partial(related_examples, rows.values, columns, replace(rows.origin, label=label), options)
+    parts = replace(splitter, note=details.append).indices(users, strata, rows.origin, find_related)
 
     # 5. Record all decisions in the schema.
     predicted: ClassLabel | ContinuousLabel

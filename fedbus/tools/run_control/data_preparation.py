@@ -28,9 +28,9 @@ from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.earlier import EarlierDataset, read_earlier
 from fedbus.data.preparing.options import Preparation
+from fedbus.data.preparing.related import without_related
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
-from fedbus.data.repeated_examples import distinct_indices
 from fedbus.data.splits import note_common_users
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, Progress, some_of
@@ -76,14 +76,29 @@ def prepare_data(request: Preparation, *, progress: Progress = lambda label, don
             return _without_unpacked_path(text) if is_unpacked else text
 
         try:
-            prepared = _prepare(
-                replace(request, source=source, held_out=held_out, name=dataset_name(request)), progress
-            )
+            unpacked = replace(request, source=source, held_out=held_out, name=dataset_name(request))
+            prepared = _prepare(unpacked, progress)
+            if again := _with_found_persons(unpacked, prepared.manifests[0].findings):
+                prepared = _prepare(again, progress)
         except FedbusError as error:
             if advice(error.hint) == error.hint:
                 raise
             raise type(error)(error.message, hint=advice(error.hint)) from None
         return replace(prepared, notes=tuple(map(advice, prepared.notes)))
+
+
+def _with_found_persons(request: Preparation, findings: Sequence[Finding]) -> Preparation | None:
+    """Return a request that holds out whole persons, if the checks have recognised some by their alike examples."""
+    words = next((finding.options for finding in findings if finding.kind == "persons"), ())
+    advised = dict(zip(words[::2], words[1::2], strict=True))
+    # A source that came divided keeps its parts.
+    if not advised or "--held-out" in advised:
+        return None
+    if "--user-pattern" not in advised:
+        return replace(request, person_column=advised["--user"])
+    if request.user or request.speaker:
+        return None
+    return replace(request, user=advised.get("--user"), speaker=advised["--user-pattern"])
 
 
 def _without_unpacked_path(text: str) -> str:
@@ -111,7 +126,9 @@ def _check_options(request: Preparation, earlier: EarlierDataset | None) -> None
         raise PreparationError("--split and --latest both choose the test examples", hint="use one of them")
     uses_default_share = request.held_out is None and request.default_share is not None
     has_share = isinstance(request.held_out, float) or uses_default_share
-    if (request.split or request.latest) and not has_share:
+    # A second source may have the persons of the first on purpose.
+    allows_known_persons = request.split == "within-users" and request.held_out is not None
+    if (request.split or request.latest) and not (has_share or allows_known_persons):
         option = "--split" if request.split else "--latest"
         raise PreparationError(f"{option} applies only if a fraction is held out", hint="use it with --held-out 0.2")
 
@@ -221,9 +238,8 @@ def _prepare_examples(
             hint="choose the columns with --column, repeated for each" if parts[0].columns else "",
         )
 
-    if request.distinct:
-        kept = distinct_indices([_keys_of(part) for part in parts], request.seed, note)
-        parts = [part.divided([indices])[0] for part, indices in zip(parts, kept, strict=True)]
+    if _may_be_related(parts, request, share):
+        parts[1] = without_related(parts[0], parts[1], request, note)
     is_scaled = request.standardise
     if is_scaled is None:
         # Artifacts may have been built for values as they are, so a model's data are only scaled on request.
@@ -241,9 +257,13 @@ def _prepare_examples(
     return write_datasets(parts, request.out, name=request.name, licence=request.licence, findings=findings)
 
 
-def _keys_of(part: Examples) -> list[tuple[bytes, str | None]]:
-    """Return for each example a key that only its exact copies share."""
-    return [(values.tobytes(), entry.label) for values, entry in zip(part.values, part.entries, strict=True)]
+def _may_be_related(parts: Sequence[Examples], request: Preparation, share: float | None) -> bool:
+    """Return whether something else than the examples' persons and copies has chosen the held-out ones."""
+    form = parts[0].form
+    # Arrays of images are published test sets, which must stay whole. Windows of running text recur naturally.
+    if len(parts) == 1 or not (form.name == "vectors" or form.vocabulary):
+        return False
+    return share is None or request.latest is not None or any(entry.user for entry in parts[0].entries)
 
 
 def _input_names(examples: Examples) -> str:

@@ -8,25 +8,24 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from hashlib import sha256
+from functools import partial
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.model_input import read_model_input
 from fedbus.data.checks.check import check_examples
 from fedbus.data.class_names import labels_in, unknown_classes_error
 from fedbus.data.dataset import MANIFEST_NAME, MAX_SOURCE, Dataset, DatasetManifest, SkippedEntry, write_manifest
-from fedbus.data.errors import ImageFileError, PreparationError
+from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
 from fedbus.data.findings import COPY_OF, MAX_FINDINGS
 from fedbus.data.image_format import GreyRange, Resizing
 from fedbus.data.images.choosing_format import oblong_format, photo_format
-from fedbus.data.images.decoding import read_image
 from fedbus.data.images.held_out_copies import find_held_out_copies, finding_of_copies
 from fedbus.data.images.image_sources import ImageSource, labelled_as, origin_of
 from fedbus.data.images.writing import Target, check_readable, prepare
 from fedbus.data.preparing.earlier import EarlierDataset
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.repeated_examples import distinct_indices
+from fedbus.data.preparing.related import related_images
 from fedbus.data.splits import Splitter
 from fedbus.data.wording import Note, Progress, some_of
 from fedbus.tools.run_control.prepared_data import PreparedData, dataset_folders, dataset_name, remove_other_layout
@@ -66,13 +65,9 @@ def prepare_images(
     splitter = Splitter(share, request.seed, request.split, note, request.latest)
     owners = [source.user for source in sources]
     labels = [source.label for source in sources]
-    indices_of_parts = splitter.indices(owners, labels, origin_of(sources))
+    indices_of_parts = splitter.indices(owners, labels, origin_of(sources), partial(related_images, sources, request))
     parts = [_selected(sources, indices) for indices in indices_of_parts]
     parts += separate_held_out
-    if request.distinct:
-        # Remove duplicates, which have the same converted pixels and the same label.
-        kept = distinct_indices([_digests(part, target, progress) for part in parts], request.seed, note)
-        parts = [_selected(part, indices) for part, indices in zip(parts, kept, strict=True)]
 
     copies: dict[str, str] = {}
     if len(parts) > 1:
@@ -140,17 +135,6 @@ def _without_copies(held_out: Sequence[ImageSource], copies: Mapping[str, str]) 
             hint="add new photos to hold out, or keep each photo only once: fedbus data duplicates FOLDER --remove",
         )
     return kept
-
-
-def _digests(sources: Sequence[ImageSource], target: Target, progress: Progress) -> Iterator[object]:
-    """Yield for each image a key of its converted pixels and its label."""
-    for done, source in enumerate(sources, 1):
-        try:
-            yield sha256(read_image(source.open(), target.image, target.resizing).tobytes()).digest(), source.label
-        except ImageFileError:
-            # An unreadable file is no duplicate of any other, so its name is its key.
-            yield source.name
-        progress(f"comparing {len(sources):,} images", done, len(sources))
 
 
 def _write_images(

@@ -54,6 +54,17 @@ def settle(source, kind, advice, options=""):
     assert findings(source, f"{options} {advice}") == ()
 
 
+def assert_apart(groups, source, options=""):
+    """Expect no finding, and no group on both sides. `groups` has that of each row."""
+    assert findings(source, options) == ()
+    rows = ([int(entry.id.split()[-1]) for entry in part.manifest.entries] for part in parts())
+    trained, held = map(np.array, rows)
+    first = min(*trained, *held)
+    assert not {*groups[trained - first]} & {*groups[held - first]}
+    assert len(trained) + len(held) == len(groups)
+    assert 0.14 < len(held) / len(groups) < 0.26
+
+
 def plain(r, **columns):
     return pd.DataFrame({"a": r.normal(size=N), "b": r.normal(size=N), "label": r.integers(0, 2, N), **columns})
 
@@ -85,11 +96,11 @@ def test_other_tests_for_a_rare_class(r):
     settle(plain(r, smear=smear, scan=scan, label=ill), "leak", "--without smear --without scan")
 
 
-def test_persons_in_time_get_one_choice(r):
+def test_persons_in_time_are_held_out_whole(r):
     scores = (r.normal(size=(30, 20)).cumsum(axis=0) + r.normal(0, 5, 20)).ravel()
     days = pd.date_range("2024-01-01", periods=30).repeat(20)
-    (found,) = findings(plain(r, patient=np.arange(N) % 20, date=days, label=scores))
-    assert (found.options, "--latest date instead" in found.advice) == (("--user", "patient"), True)
+    patients = np.arange(N) % 20
+    assert_apart(patients, plain(r, patient=patients, date=days, label=scores))
 
 
 def test_a_second_outcome(r):
@@ -192,14 +203,13 @@ def test_the_same_person_under_any_name(names, alike, r):
     who = r.permutation(N) // 10
     label = r.integers(0, 2, N)[np.arange(N) if alike == "inputs" else who]
     a, b = r.normal(0, 0.2, (2, N)) + (alike != "label") * r.normal(size=(2, N))[:, who]
-    settle(plain(r, Akte=names(who), a=a, b=b, label=label), "persons", "--user Akte")
+    assert_apart(who, plain(r, Akte=names(who), a=a, b=b, label=label))
 
 
 def test_copies_of_rows_and_texts(r):
     rows = plain(r).iloc[np.arange(N) % 400]
-    settle(rows, "copies", "--distinct")
-    assert sum(map(len, parts())) == 400
-    settle({"text": rows.a.map("the value was {}".format), "label": rows.label}, "copies", "--distinct")
+    assert_apart(rows.index.to_numpy(), rows)
+    assert_apart(rows.index.to_numpy(), {"text": rows.a.map("the value was {}".format), "label": rows.label})
 
 
 @pytest.mark.parametrize("code", [-9, -1, 999, 0, -999.9, 65535])
@@ -307,7 +317,9 @@ def test_copies_of_photos(r):
 def test_a_table_of_images_gives_classes_and_persons(r):
     files, kind = [f"{at}.png" for _, at, _ in photos(r, 60)], np.arange(60) // 4 % 3
     marks = {name: 1.0 * (kind == at) for at, name in enumerate(["MEL", "NV", "BCC", "AK", "DF", "SCC", "UNK"])}
-    settle({"image": files, **marks, "lesion_id": np.arange(60) // 4}, "persons", "--user lesion_id")
+    assert findings({"image": files, **marks, "lesion_id": np.arange(60) // 4}) == ()
+    trained, held = ({int(Path(entry.source).stem) // 4 for entry in part.manifest.entries} for part in parts())
+    assert len(trained) + len(held) == 15
     assert parts()[0].classes == ("BCC", "MEL", "NV")
     rows = {
         "Image Index": files,
@@ -360,7 +372,7 @@ def test_no_odd_table_breaks_the_check(seed):
         n, chosen = r.choice([15, 40, 200]), r.choice(names, r.integers(2, 7), replace=False).tolist()
         rows = pd.DataFrame({name: column(n) for name in chosen})
         rows.assign(**{chosen[-1]: column(n)}).to_csv("other.csv", index=False)
-        more = ["", "--gaps fill", "--distinct", "--latest row", "--gap-code 0", "--held-out other.csv"]
+        more = ["", "--gaps fill", "--latest row", "--gap-code 0", "--held-out other.csv"]
         more += [f"--{option} {chosen[-1]}" for option in ("latest", "user", "without")]
         with suppress(FedbusError):
             checked += len(findings(rows, f"--label {chosen[0]} {r.choice(more)}")) <= 5
@@ -403,11 +415,11 @@ def test_sound_public_data_get_no_finding(options):
         assert findings(source, f"--label {label} {options}") == ()
 
 
-@pytest.mark.parametrize(("name", "pattern"), [("{}_{}", "(.+?)[-_]"), ("voice_S{}-{}", "(.+?[-_].+?)[-_]")])
-def test_persons_at_the_beginning_of_ids(name, pattern, r):
+@pytest.mark.parametrize("name", ["{}_{}", "voice_S{}-{}"])
+def test_persons_at_the_beginning_of_ids(name, r):
     person = r.integers(0, 40, N)
     table = plain(r, label=person % 2, name=[name.format(f"p{it}", at) for at, it in enumerate(person)])
-    settle(table, "persons", f"--user name --user-pattern '{pattern}'")
+    assert findings(table) == ()
     trained, held = ({entry.user for entry in part.manifest.entries} for part in parts())
     assert len(trained) + len(held) == len(trained | held) == 40
 
@@ -419,7 +431,9 @@ def test_beginnings_of_ids_that_mean_nothing(r):
 def test_persons_at_the_beginning_of_file_names(r):
     for folder, at, _ in photos(r, 96):
         (folder / f"{at}.png").rename(folder / f"S{at % 16}_{at}.png")
-    settle("scans", "persons", "--user-pattern '(.+?)[-_]'")
+    assert findings("scans") == ()
+    trained, held = ({entry.user for entry in part.manifest.entries} for part in parts())
+    assert len(trained) + len(held) == 16
     with pytest.raises(PreparationError, match=r"no name.*'S"):
         run("scans", "--user-pattern patient")
     with pytest.raises(FedbusError, match="regular expression"):
@@ -458,7 +472,7 @@ def test_a_rank_and_the_terms_of_a_sum_are_named_together(r):
 
 def test_copies_of_which_some_have_another_label(r):
     rows = plain(r, c=r.normal(size=N)).iloc[np.arange(N) % 200]
-    settle(rows.assign(label=rows.label ^ (r.random(N) < 0.08)), "copies", "--distinct")
+    assert_apart(rows.index.to_numpy(), rows.assign(label=rows.label ^ (r.random(N) < 0.08)))
 
 
 def test_scores_of_texts(r):
@@ -502,13 +516,14 @@ def test_amounts_that_are_far_apart(r):
 
 
 def test_an_id_that_recurs(r):
-    settle(plain(r, ID=r.integers(0, 36, N)), "persons", "--user ID")
+    ids = r.integers(0, 36, N)
+    assert_apart(ids, plain(r, ID=ids))
 
 
 def test_persons_who_recorded_equal_blocks(r):
     voice = np.arange(N) // 30
     sounds = {name: r.normal(size=20)[voice] + r.normal(size=N) for name in "abcde"}
-    settle(plain(r, **sounds, n=voice), "persons", "--user n")
+    assert_apart(voice, plain(r, **sounds, n=voice))
 
 
 def test_a_daily_rhythm_that_no_input_has(r):

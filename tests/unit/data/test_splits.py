@@ -190,9 +190,11 @@ def test_a_separate_source_with_the_same_users_is_reported(tmp_path):
         prepare_data(Preparation(source, tmp_path / "out", split="by-user"))
 
 
-def test_a_column_of_persons_is_pointed_out(tmp_path):
+def test_a_column_of_persons_is_held_out_whole_and_is_no_input(tmp_path):
     source, _ = rows(tmp_path)
-    assert ("--user", "patient") in [it.options for it in fedbus.prepare(source, label="ill").summary.findings]
+    data = fedbus.prepare(source, label="ill")
+    assert "held out whole persons by patient" in str(data)
+    assert not [found for found in data.summary.findings if "patient" in found.evidence]
 
 
 @pytest.mark.parametrize("share", [0.2, 0.8])

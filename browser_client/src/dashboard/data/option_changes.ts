@@ -32,8 +32,6 @@ export function withOption(options: Options, name: string, value: string): Optio
 export function withArguments(options: Options, [flag, ...rest]: readonly string[]): Options {
   if (flag === undefined) return options;
   const name = flag.slice(2).replaceAll('-', '_');
-  // `--distinct` takes no value. Every other advised option takes one.
-  if (name === 'distinct') return withArguments({ ...options, [name]: true }, rest);
   const [value, ...later] = rest;
   return withArguments(withArgument(options, name, value!), later);
 }

@@ -1,0 +1,107 @@
+"""Find the examples that belong on one side of a split: copies of each other, and those of one person.
+
+Equal rows are not always copies. A table of class, sex and age group has few possible rows, which different persons
+share by chance. New rows will equal training rows too, so a test set without them would be skewed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+Groups = NDArray[np.int64]
+"""For each example, the index of the first example of its group."""
+_LARGEST_SHARE = 0.1
+"""A larger group would skew either side. So frequent an example is a usual one, such as the message "ok"."""
+_LARGEST_SMALL_GROUP = 3
+"""Groups of up to this size fit either side, however few examples there are."""
+_TIMES_CHANCE = 3
+"""Equal rows are copies if they are this many times as frequent as independent columns would make them."""
+
+
+class Related(NamedTuple):
+    """The copies among some examples, and their persons with the column that names them, if any does."""
+
+    copies: Groups
+    persons: Groups | None = None
+    column: str = ""
+
+    @property
+    def groups(self) -> Groups:
+        """The groups of examples that share a person or are copies. Copies must not chain many persons together."""
+        if self.persons is None:
+            return self.copies
+        both = _joined(self.persons, self.copies)
+        largest_person = sizes_of(self.persons).max()
+        is_chained = sizes_of(both).max() > max(2 * largest_person, _LARGEST_SHARE * len(both))
+        return self.persons if is_chained else both
+
+
+def groups_of(keys: Iterable[Hashable]) -> Groups:
+    """Return the groups of equal keys. An example whose key is None stays alone."""
+    first: dict[Hashable, int] = {}
+    indices = (index if key is None else first.setdefault(key, index) for index, key in enumerate(keys))
+    return np.fromiter(indices, np.int64)
+
+
+def equal_examples(values: NDArray[Any]) -> Groups:
+    """Return the groups of equal examples [n, ...]."""
+    # Keeping only a hash of each example saves a copy of them all.
+    return groups_of(hash(example.tobytes()) for example in values)
+
+
+def sizes_of(groups: Groups) -> NDArray[np.intp]:
+    """Return the size of each example's group."""
+    return np.bincount(groups)[groups]
+
+
+def copies_among(equal: Groups, columns: Iterable[Groups] = ()) -> Groups:
+    """Return the groups of `equal` examples without those that are equal by chance. See `are_equal_by_chance`."""
+    return np.where(are_equal_by_chance(equal, columns), np.arange(len(equal)), equal)
+
+
+def are_equal_by_chance(equal: Groups, columns: Iterable[Groups] = ()) -> NDArray[np.bool]:
+    """Return which examples equal others without being copies.
+
+    `columns` has the groups of equal cells of each column, if the examples are rows. It is read only as far as needed.
+    """
+    sizes = sizes_of(equal)
+    is_usual = sizes > max(_LARGEST_SMALL_GROUP, _LARGEST_SHARE * len(equal))
+    repeated = np.flatnonzero(sizes > 1)
+    if not len(repeated):
+        return is_usual
+    # How many rows would equal each repeated one, if the columns were independent.
+    expected = np.full(len(repeated), float(len(equal)))
+    is_plausible = np.zeros(len(repeated), bool)
+    for cells in columns:
+        expected *= sizes_of(cells)[repeated] / len(equal)
+        is_plausible = (expected >= 1) & (sizes[repeated] <= _TIMES_CHANCE * expected)
+        if not is_plausible.any():
+            break
+    is_usual[repeated] |= is_plausible
+    return is_usual
+
+
+def in_groups_of(groups: Groups, members: Sequence[int] | NDArray[Any] | slice) -> NDArray[np.bool]:
+    """Return which examples share a group with one of the `members`."""
+    is_marked = np.zeros(len(groups), bool)
+    is_marked[groups[members]] = True
+    return is_marked[groups]
+
+
+def _joined(first: Groups, second: Groups) -> Groups:
+    """Return the smallest groups that contain those of both arguments."""
+    joined = first
+    while True:
+        before = joined
+        for groups in (second, first):
+            lowest = np.arange(len(groups))
+            np.minimum.at(lowest, groups, joined)
+            joined = lowest[groups]
+        # Following each example's pointer halves the steps along a chain.
+        joined = joined[joined]
+        if np.array_equal(joined, before):
+            return joined

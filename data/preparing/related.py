@@ -1,0 +1,121 @@
+"""Find the persons and the copies in a source, so that the test set shares none of them with the training."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.errors import PreparationError
+from fedbus.data.example_groups import Groups, Related, copies_among, equal_examples, groups_of, in_groups_of, sizes_of
+from fedbus.data.examples import Examples
+from fedbus.data.images.image_sources import ImageSource, origin_of
+from fedbus.data.person_counts import UNKNOWN
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.sites.content_keys import image_keys
+from fedbus.data.sites.persons import find_persons
+from fedbus.data.splits import MIN_USERS
+from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.schema import Column
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import Note, number_of
+
+
+def related_examples(
+    values: NDArray[Any], columns: Sequence[Column], origin: Origin | None, options: SourceOptions
+) -> Related:
+    """Return the copies and the persons of encoded examples. `columns` are those of a table's vectors."""
+    return _with_persons(_copies_of(values, columns), [origin], options)
+
+
+def related_images(images: Sequence[ImageSource], options: SourceOptions) -> Related:
+    """Return the equal files among images, and their persons if a table lists them."""
+    copies = copies_among(groups_of(image_keys(images).tolist()))
+    return _with_persons(copies, [origin_of(images)], options)
+
+
+def column_of_persons(origin: Origin, options: SourceOptions) -> str | None:
+    """Return the column whose persons a split keeps whole, if there is one."""
+    found = _find([origin], options)
+    return found[1] if found else None
+
+
+def without_related(training: Examples, held_out: Examples, options: SourceOptions, note: Note) -> Examples:
+    """Return the held-out examples without copies of training examples, and without the persons of the training.
+
+    This is for sides that something else has chosen: a second source, the users or the time. Raises PreparationError
+    if nothing remains.
+    """
+    columns = training.table.columns if training.table else ()
+    related = Related(_copies_of(np.concatenate([training.values, held_out.values]), columns))
+    trained = slice(len(training))
+    # Each user may number its persons anew.
+    if not any(entry.user for entry in training.entries):
+        related = _with_persons(related.copies, [training.origin, held_out.origin], options)
+    is_left_out = in_groups_of(related.copies, trained)[len(training) :]
+    reason = "equal training examples"
+    hint = "hold out a fraction of one source instead: --held-out 0.2"
+    # An id that does not recur in the training may just number the rows of each file.
+    if related.persons is not None and sizes_of(related.persons[trained]).max() > 1:
+        is_known = in_groups_of(related.persons, trained)[len(training) :]
+        if (is_known & ~is_left_out).any():
+            is_left_out |= is_known
+            reason = f"share their {related.column} with training examples, or equal them"
+            hint += "; if the model is for the same persons, add --split within-users"
+    if is_left_out.all():
+        raise PreparationError(f"all test examples {reason}, so no score would be honest", hint=hint)
+    if not is_left_out.any():
+        return held_out
+    note(f"test examples that {reason} are left out: {number_of(int(is_left_out.sum()), 'examples')}")
+    return held_out.divided([np.flatnonzero(~is_left_out).tolist()])[0]
+
+
+def _copies_of(values: NDArray[Any], columns: Sequence[Column]) -> Groups:
+    return copies_among(equal_examples(values), _equal_cells(values, columns))
+
+
+def _equal_cells(values: NDArray[Any], columns: Sequence[Column]) -> Iterator[Groups]:
+    """Yield the groups of each column. Pixels and tokens depend too much on each other to count as columns."""
+    if values.dtype.kind != "f":
+        return
+    spans = [span for _, span in positions_of(columns)] or [slice(at, at + 1) for at in range(values.shape[1])]
+    for span in spans:
+        yield equal_examples(values[:, span])
+
+
+def _with_persons(copies: Groups, origins: Sequence[Origin | None], options: SourceOptions) -> Related:
+    known = [origin for origin in origins if origin is not None]
+    found = _find(known, options) if len(known) == len(origins) else None
+    return Related(copies, *found) if found else Related(copies)
+
+
+def _find(origins: Sequence[Origin], options: SourceOptions) -> tuple[Groups, str] | None:
+    """Return the persons of the examples of all origins and their column, unless an option asks for known persons."""
+    tables = [*map(_other_columns, origins)]
+    if options.split == "within-users" or options.latest or not tables[0].columns:
+        return None
+    column = options.person_column
+    ids: list[Any]
+    if column is None:
+        persons = find_persons(tables)
+        if persons.indices is None:
+            return None
+        column = persons.column
+        ids = [None if index == UNKNOWN else index for index in persons.indices.tolist()]
+    else:
+        ids = [cell for table in tables for cell in table.texts(column, "--user")]
+    starts = np.cumsum([0, *map(len, tables)])
+    rows = np.concatenate([origin.rows + start for origin, start in zip(origins, starts, strict=False)])
+    groups = groups_of(ids[row] for row in rows.tolist())
+    return (groups, column) if len(np.unique(groups)) >= MIN_USERS else None
+
+
+def _other_columns(origin: Origin) -> Table:
+    """Return the table without its labels and its texts or images. A model may have to recognise the person."""
+    table = origin.contents.table
+    others = {name: cells for name, cells in table.columns.items() if name not in (origin.label, origin.subject)}
+    # A file of arrays can contain shorter ones, which do not belong to the rows.
+    return table.with_columns({name: cells for name, cells in others.items() if len(cells) == len(table)})
