@@ -283,12 +283,13 @@ async def test_rows_of_a_table_are_typed_read_from_a_file_and_trained_on(
         await page.get_by_label("since").fill("2019-08-07")
         await page.get_by_role("button", name="Add this row").click()
         await expect(page.locator("#own small")).to_contain_text(re.compile(r"(no|yes) \d+%"))
-        content = "since;job;pay|month;smoker;ill\n7.8.2019;Pilot;1.234,5;ja;yes\n"
+        content = "since;job;pay|month;smoker;ill\n7.8.2019;Pilot;1.234,5;ja;maybe\n7.8.2019;Pilot;1.234,5;ja;yes\n"
         file = {"name": "new.csv", "mimeType": "text/csv", "buffer": content.encode()}
         await page.locator("#own input[type=file]").set_input_files(file)  # type: ignore[arg-type]
         await expect(page.locator("#own .cells").last).to_have_text("pay|month1234.5jobPilotsince2019-08-07smokeryes")
         await expect(page.get_by_role("alert")).to_contain_text("The model does not know “Pilot”")
-        await expect(page.get_by_label("Class of row 2")).to_have_value("1")
+        await expect(page.get_by_label("Class of row 2").locator("option:checked")).to_have_text("unknown: maybe")
+        await expect(page.get_by_label("Class of row 3")).to_have_value("1")
         await page.add_script_tag(path=AXE)
         assert await problems_of(page) == []
         await page.locator("#train-own").click()

@@ -12,10 +12,11 @@ import { findDayFirst, MS_PER_DAY, timeOf } from './dates';
 import { categoryOf, type Column, encodeCell, isMissing, isRequired, plain as normalised } from './encode';
 import { findDecimal, type Notation, numberOf, withoutUnit } from './notation';
 
-/** A row in the plain notation, in the order of the schema's columns. The label is empty if the file has none. */
+/** A row in the plain notation, in the order of the schema's columns. */
 export interface LabelledRow {
   readonly cells: readonly string[];
-  readonly label: string;
+  /** It is null if the file has no label column, and empty if the cell is empty or lacks a number. */
+  readonly label: string | null;
 }
 
 export interface CsvRows {
@@ -43,7 +44,7 @@ export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): C
     return lines.map((row) => row[position] ?? '');
   };
   const cellsByColumn = names.map(columnAt);
-  const labels = columnAt(label.name);
+  const labels = positionOf(label.name, lines[headerIndex]!) < 0 ? null : columnAt(label.name);
   const belowHeader = cellsByColumn.map((ofColumn) => ofColumn.slice(headerIndex + 1));
   const notation = findNotation(schema, belowHeader);
   if (notation === null) {
@@ -63,7 +64,7 @@ export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): C
       );
       continue;
     }
-    rows.push({ cells: row, label: plainLabel(label, labels[line]!, notation) });
+    rows.push({ cells: row, label: labels && plainLabel(label, labels[line]!, notation) });
     for (const [index, column] of columns.entries()) {
       if (column.type === 'category' && row[index] !== '' && !column.categories.includes(row[index]!)) {
         unknown.add(`${quoted(row[index]!)} in the column ${column.name}`);

@@ -29,6 +29,7 @@ describe('a CSV file', () => {
   test('loses the rows that the model cannot take, and tells which words it does not know', () => {
     const { rows, problem } = read('age,job,since,smoker\n30,pilot,2020-01-01,no\nold,cook,2020-01-01,no\n,cook,,\n');
     expect(rows.map(({ cells }) => cells[1])).toEqual(['pilot']);
+    expect(rows[0]!.label).toBeNull();
     expect(problem).toBe(
       '2 rows of new.csv cannot be used: row 3 has “old” in the column age. ' +
         'The model does not know “pilot” in the column job. Such words count as “other”.',

@@ -7,7 +7,10 @@
 
 export interface OwnExample<Item> {
   readonly item: Item;
-  /** The name of the class that the person chose. If null, the model's most likely class is used. */
+  /**
+   * The label that the person chose. If null, the model's most likely class is used. A label from a file or from another
+   * run may name none of the model's classes. The example is then not trained on.
+   */
   readonly label: string | null;
   /** True if the person has added the example to the card that the page has for its class. It is then shown there. */
   readonly isInCard?: boolean;
@@ -75,16 +78,16 @@ export class OwnList<Item> {
    * starting to train, so they must not change when a later model predicts other classes.
    */
   accept(classes: readonly string[], predictions: readonly (number | null)[]): void {
-    const labels = this.labels(classes, predictions);
-    this.#edit(
-      this.chosen.map((example, position) => ({ ...example, label: classes[labels[position] ?? -1] ?? null })),
-    );
+    const predicted = (position: number): string | null => classes[predictions[position] ?? -1] ?? null;
+    this.#edit(this.chosen.map((example, position) => ({ ...example, label: example.label ?? predicted(position) })));
   }
 
-  /** Return the class index of each example: the chosen one or else the predicted one. */
+  /** Return the class index of each example: the predicted one if it has no label, and null for an unknown label. */
   labels(classes: readonly string[], predictions: readonly (number | null)[]): readonly (number | null)[] {
     const indices = new Map(classes.map((name, index) => [name, index]));
-    return this.chosen.map(({ label }, position) => indices.get(label ?? '') ?? predictions[position] ?? null);
+    return this.chosen.map(
+      ({ label }, position) => (label === null ? predictions[position] : indices.get(label)) ?? null,
+    );
   }
 
   /** Convert the current examples into `shard`, which is null in the meantime. */

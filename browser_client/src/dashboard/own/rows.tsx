@@ -137,18 +137,15 @@ async function addCsv(
     files.map(async (file) => readCsv(file.name, new Uint8Array(await file.arrayBuffer()), schema)),
   );
   const rows = read.flatMap((file) => file.rows);
-  const examples = rows.map(({ cells, label }) => ({ item: cells, label: classOf(label, schema, classes) }));
+  const examples = rows.map(({ cells, label }) => ({ item: cells, label: label && classOf(label, schema, classes) }));
   const problems = read.map(({ problem }) => problem);
   await list.add(examples, problems.join(' ').trim());
 }
 
-/** Return the class that a cell of the label column names, or null. A number gets that of the nearest level. */
-function classOf(cell: string, { label }: TableSchema, classes: readonly string[]): string | null {
-  if (label.type === 'quantity') {
-    const target = cell === '' ? NaN : Number(cell);
-    return Number.isNaN(target) ? null : classes[nearest(label.levels, target)]!;
-  }
+/** Return the class that a label names, or else the label itself. A number gets the class of the nearest level. */
+function classOf(cell: string, { label }: TableSchema, classes: readonly string[]): string {
+  if (label.type === 'quantity') return classes[nearest(label.levels, Number(cell))]!;
   if (classes.includes(cell)) return cell;
-  const word = cell.toLowerCase();
-  return classes.find((name) => name.toLowerCase() === word) ?? null;
+  const similar = classes.filter((name) => name.toLowerCase() === cell.toLowerCase());
+  return similar.length === 1 ? similar[0]! : cell;
 }

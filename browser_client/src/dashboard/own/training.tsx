@@ -76,7 +76,9 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   // An example that the person has not labelled takes its predicted class as its label.
   const predictions = list.chosen.map((_, index) => guesses?.[index]?.[0]?.index ?? null);
   const labels = list.labels(classes, predictions);
-  const wrong = labels.filter((label, index) => label !== predictions[index]).length;
+  const wrong = labels.filter((label, index) => label !== null && label !== predictions[index]).length;
+  const unknown = list.chosen.filter(({ label }, index) => label !== null && labels[index] === null).length;
+  const hasNoLabel = unknown === list.chosen.length;
   // Some runs train only on misclassified examples.
   const hasNothingToLearn = wrong === 0 && !trainsOnAll(runStartOf(run));
   const train = async (): Promise<void> => {
@@ -106,6 +108,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const hint = (): string => {
     if (status !== '') return status;
     if (acceptableOffer === null) return `The tab cannot use your ${noun} for this run. The reason is below.`;
+    if (hasNoLabel) return 'Choose a label for at least one.';
     if (hasNothingToLearn && !isUsed)
       return `This run trains only on ${noun} that the model gets wrong. Add or correct one.`;
     const risk = ownRisk(acceptableOffer.terms, noun);
@@ -120,7 +123,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
       id="own"
       aside={wrong > 0 && guesses !== null && <span class="soft">{quantity(wrong, noun)} with another prediction</span>}
     >
-      <Problem>{list.problem}</Problem>
+      <Problem>{[list.problem, hasEnded ? '' : aboutUnknown(unknown, noun)].join(' ').trim()}</Problem>
       {cards.length > 0 && (
         <ul class="class-cards plain" aria-label="Classes">
           {cards.map((card) => (
@@ -154,7 +157,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
             <button
               type="button"
               id="train-own"
-              disabled={acceptableOffer === null || guesses === null || hasNothingToLearn}
+              disabled={acceptableOffer === null || guesses === null || hasNoLabel || hasNothingToLearn}
               onClick={() => void train()}
             >
               Train on these {noun}
@@ -169,6 +172,11 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
       )}
     </Card>
   );
+}
+
+function aboutUnknown(count: number, noun: Noun): string {
+  if (count === 0) return '';
+  return `The training leaves out ${quantity(count, noun)} whose label the model does not know, until you choose one.`;
 }
 
 interface GalleryProps<Item> extends Props<Item> {
@@ -197,7 +205,7 @@ function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
         if (cardOfExample[index] !== card) return null;
         const title = titleOf(item, index);
         // An estimated number is neither right nor wrong.
-        const isComparable = label !== null && guesses !== null && levels === undefined;
+        const isComparable = label !== null && labels[index] !== null && guesses !== null && levels === undefined;
         const shown = guesses?.[index]?.slice(0, mostGuesses) ?? null;
         return (
           <li
@@ -212,6 +220,7 @@ function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
                 classes={classes}
                 levels={levels}
                 chosen={labels[index]!}
+                label={label}
                 onChoose={(chosen) => list.label(index, chosen)}
               />
             )}
@@ -233,11 +242,12 @@ function LabelInput(props: {
   title: string;
   classes: readonly string[];
   levels: readonly number[] | undefined;
-  /** Index of the chosen or predicted class, or null before the prediction. */
+  /** Index of the chosen or predicted class, or null before the prediction and for an unknown label. */
   chosen: number | null;
+  label: string | null;
   onChoose: (name: string) => void;
 }): JSX.Element {
-  const { title, classes, levels, chosen, onChoose } = props;
+  const { title, classes, levels, chosen, label, onChoose } = props;
   if (levels !== undefined) {
     return (
       <input
@@ -255,7 +265,11 @@ function LabelInput(props: {
       value={chosen ?? ''}
       onChange={(event) => onChoose(classes[Number(event.currentTarget.value)]!)}
     >
-      {chosen === null && <option value="">…</option>}
+      {chosen === null && (
+        <option value="" disabled>
+          {label ? `unknown: ${label}` : '…'}
+        </option>
+      )}
       {classes.map((name, index) => (
         <option key={name} value={index}>
           {name}
