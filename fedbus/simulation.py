@@ -112,8 +112,9 @@ def simulate(
         assert watch is not None
         watch(public_event(stored))
 
-    def add_sites(request: RunRequest) -> RunRequest:
-        """Turn the request into one for a run at the given sites, before its data and model are prepared."""
+    def completed(request: RunRequest) -> RunRequest:
+        """Add the sites and the way of training to the request, before its data and model are prepared."""
+        request = replace(request, needs_training=bool(train or device or engine == "torch"))
         if sites is None:
             return request
         if not (isinstance(sites, Mapping) and sites):
@@ -138,7 +139,7 @@ def simulate(
     if approve_small_cells and sites is None:
         raise WrongArgumentError("approve_small_cells is for a rehearsal at sites", hint="add sites, or leave it out")
     run = valid_token(name or new_run_name("simulation"))
-    with prepared_run(config, settings, data, model, add_sites) as prepared:
+    with prepared_run(config, settings, data, model, completed) as prepared:
         # These are the warnings that precede a live run too. The coroutine needs no event loop in a simulation.
         notices = without_waiting(start_notices(prepared, is_simulated=True))
         if own_data:

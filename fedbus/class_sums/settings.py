@@ -91,25 +91,30 @@ def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
     return shape.sums(with_gram=with_gram)
 
 
-def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
-    """Return the shape of a model's head. Raise NoLinearHeadError if the run cannot solve for it."""
-    option = f"`strategy={config.strategy}`"
+def linear_head_of(manifest: ArtifactManifest) -> HeadShape | None:
+    """Return the shape of a model's head, or None if it trains anything else than one linear layer for classes."""
     classes = len(manifest.model.classes)
     # ``features`` is the shape of what the frozen layers return for one example. A linear head needs a flat vector.
     features = manifest.step.features if manifest.step else ()
     weights, *biases = (tensor.shape for tensor in manifest.trainable)
     has_one_matrix = len(features) == 1 and weights == (classes, *features)
     has_at_most_one_bias = biases in ([], [(classes,)])
-    if not (has_one_matrix and has_at_most_one_bias):
+    return HeadShape(classes, features[0]) if has_one_matrix and has_at_most_one_bias else None
+
+
+def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
+    """Return the shape of a model's head. Raise NoLinearHeadError if the run cannot solve for it."""
+    option = f"`strategy={config.strategy}`"
+    shape = linear_head_of(manifest)
+    if shape is None:
         raise NoLinearHeadError(
             f"{option} needs a frozen backbone with a linear head, and {manifest.name} is another model",
             hint="use `sources.model=sentence-transformers/all-MiniLM-L6-v2` for texts, or "
             "`sources.model=facebook/dinov2-small` for photos",
         )
-    shape = HeadShape(classes, features[0])
     if shape.features > MAX_FEATURES or sums_in_update(config, shape) > MAX_SUMS:
         raise NoLinearHeadError(
-            f"{manifest.name} has {shape.features:,} features and {classes:,} classes; {option} takes up to "
+            f"{manifest.name} has {shape.features:,} features and {shape.classes:,} classes; {option} takes up to "
             f"{MAX_FEATURES:,} features, and {MAX_SUMS:,} values in an update",
             hint="use a smaller encoder, or fewer classes",
         )

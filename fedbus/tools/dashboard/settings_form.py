@@ -19,6 +19,7 @@ from typing import Any, Literal
 from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.protection_notices import Notice
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.fields import ARTIFACTS, DATA
@@ -35,11 +36,11 @@ from fedbus.tools.run_control.data_defaults import PARTITION_PATHS, PartitionCho
 from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
-from fedbus.tools.run_control.run_models import BEST, RoundChoice
+from fedbus.tools.run_control.run_models import BEST, NEWEST, RoundChoice
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources, objects_of
 from fedbus.tools.run_control.run_toml import settings_toml
 from fedbus.tools.run_control.unused_examples import unused_in
-from fedbus.tools.starting import own_classes
+from fedbus.tools.starting.new_head import has_new_linear_head
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.recommended import Recommendation, recommended_settings
 from fedbus.tools.starting.request import FORM, RunRequest
@@ -51,7 +52,7 @@ _SCHEMES = (RunSources.partition, "iid", "dirichlet:0.3", "shards:2")
 _NO = "no"
 _YES = "yes"
 _PROTECT = "protection.enabled"
-MODELS: Mapping[str, RoundChoice] = {"its base model": 0, "its best model": BEST, "its newest model": None}
+MODELS: Mapping[str, RoundChoice] = {"its base model": 0, "its best model": BEST, "its newest model": NEWEST}
 """The models of an earlier run that a new run can begin with, by their texts in the form."""
 
 
@@ -136,8 +137,12 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
     if isinstance(basis, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
-        if basis.has_own_classes:
-            values |= partition_of_all(manifest).by_path() | {"strategy": own_classes.STRATEGY, "rounds": 1}
+    has_own_classes = isinstance(basis, LabelledSources) and basis.has_own_classes
+    if has_own_classes:
+        values |= partition_of_all(manifest).by_path()
+    is_built = (basis.artifacts / ARTIFACTS_MANIFEST).is_file()
+    if has_own_classes or (is_built and has_new_linear_head(basis.artifacts)):
+        values |= {"strategy": CLASS_SUMS, "rounds": 1}
     if manifest.image is None:
         settings = [setting for setting in settings if setting.path != "training.augmentations"]
     return tuple(_field(setting, values) for setting in settings)

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from fedbus.agents.core.learning.label_weights import weighs_labels
 from fedbus.agents.core.rounds.settings import check_settings
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import create_strategy
@@ -122,7 +123,10 @@ def resolve_run(
     # The text can name several files.
     devices = with_files(devices, lambda name: _path_if_file(folder, name))
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
-    prepared = (preparer or RunPreparer()).prepare(RunRequest.from_settings(settings, RUN_FILE, folder))
+    request = RunRequest.from_settings(settings, RUN_FILE, folder)
+    # Otherwise an entry without settings of the training would get class sums, and the next one FedAvg.
+    request = replace(request, needs_training=fields.CLASSES not in request.draft)
+    prepared = (preparer or RunPreparer()).prepare(request)
     return checked_run(label, prepared.config, prepared.files, devices, speed)
 
 

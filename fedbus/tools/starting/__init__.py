@@ -12,5 +12,5 @@ Open ``preparer.py`` first, which lists the steps.
 - Labels and classes: ``photo_labels``, ``true_labels``, ``labeller_ahead``, ``held_out_features``, ``own_classes``
   and ``given_classes``.
 - Sites and visitors: ``site_run``, ``site_model``, ``visitor_run`` and ``labelled_files``.
-- Ways to train: ``fit_run``, ``plan_run``, ``code_run``, ``code_settings`` and ``recommended``.
+- Ways to train: ``fit_run``, ``plan_run``, ``code_run``, ``code_settings``, ``new_head`` and ``recommended``.
 """

@@ -1,4 +1,4 @@
-"""Check a request to learn the operator's own classes from unlabelled photos, and choose its defaults."""
+"""Check a request to learn the operator's own classes from unlabelled photos."""
 
 from __future__ import annotations
 
@@ -7,27 +7,19 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
-from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
-from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas import fields
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.artifacts.manifest import load_manifest
-from fedbus.class_sums.settings import OPTION, NoLinearHeadError, head_shape
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.class_names import as_given, lookup_key
 from fedbus.data.errors import ClassNamesError, PreparationError
-from fedbus.data.wording import Note, number_of, quoted
+from fedbus.data.wording import quoted
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.tools.run_control.resolving import resolve_and_check, sources_in
 from fedbus.tools.starting.fit_run import names_fit
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.starting.raw_sources import is_raw, may_have_photos
 from fedbus.tools.starting.request import RunRequest
 
-STRATEGY = CLASS_SUMS
-"""The default for own classes, in commands, Python and the dashboard."""
 _HEADINGS = ("name", "names", "class", "classes", "label", "labels", "category", "categories")
 """Words that head a column of names, and are hardly a class."""
 _DESCRIBED = re.compile(r"(.+?)(?::| [-–=]) \S+ \S")
@@ -116,35 +108,3 @@ def _check_photos(source: Path | None, key: str = fields.DATA.key) -> None:
             f"`sources.classes` is for a folder of photos, and {source} is none",
             hint="leave it out: the labels of a table or of texts name their classes",
         )
-
-
-def with_strategy(request: RunRequest, note: Note) -> RunRequest:
-    """Add and announce the default strategy, unless other settings rule it out. Data and model must be prepared."""
-    if fields.STRATEGY in request.draft:
-        return request
-    proposed = request.changed(fields.STRATEGY.to(STRATEGY))
-    if obstacle := _obstacle(proposed):
-        note(f"clients train the head with `strategy=fedavg`, because {obstacle}")
-        return request
-    note(f"own classes use {OPTION}, which learns them from one pass over the photos")
-    rounds = request.draft.get(fields.ROUNDS)
-    needed = resolve_and_check(proposed.draft, request.folder, request.origin).config.rounds
-    if rounds is not None and rounds > needed:
-        note(f"the run ends after {number_of(needed, 'rounds')}, because `rounds={rounds}` would give the same model")
-    return proposed
-
-
-def _obstacle(request: RunRequest) -> str:
-    """Return why class sums would refuse or ignore a part of the request, or an empty text."""
-    draft = request.draft
-    manifest = load_manifest(sources_in(draft, request.folder).artifacts, verify=False)
-    if not manifest.has_new_head:
-        return "the model knows these classes already"
-    if draft.is_on(fields.TRAINING) or draft.is_on(fields.STRATEGY_SETTINGS):
-        return f"{OPTION} would ignore the chosen settings of the training"
-    try:
-        config = resolve_and_check(draft, request.folder, request.origin).config
-        head_shape(config, manifest)
-    except (SettingsConflictError, ProtectionConflictError, NoLinearHeadError) as error:
-        return error.message
-    return ""

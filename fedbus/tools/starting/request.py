@@ -64,6 +64,7 @@ class RunRequest:
         knows_sites: whether the run trains at sites whose names are settled. Either ``at_invited`` has checked their
             invitations, or the requester will simulate them.
         is_live: whether the run starts on a running fedbus, and not in a simulation.
+        needs_training: whether the requester counts on training steps, such as those of its own function.
         summaries: for a plan, the JSON of each site that has sent its summary.
     """
 
@@ -73,6 +74,7 @@ class RunRequest:
     origin: str = "settings"
     knows_sites: bool = False
     is_live: bool = False
+    needs_training: bool = False
     summaries: Mapping[str, bytes] | None = None
 
     @classmethod

@@ -10,11 +10,12 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.data.errors import PreparationError
 from fedbus.tools.run_control.counts import convert_counts, quorum_count
 from fedbus.tools.run_control.manifest_cache import manifest_in
-from fedbus.tools.run_control.resolving import PreparedRun, resolve, resolve_and_check, sources_in
+from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve, resolve_and_check, sources_in
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.code_run import read_code, with_code
 from fedbus.tools.starting.fit_run import names_fit, with_task_type
-from fedbus.tools.starting.own_classes import check_own_classes, with_strategy
+from fedbus.tools.starting.new_head import with_head_strategy
+from fedbus.tools.starting.own_classes import check_own_classes
 from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.recommended import recommended_settings
@@ -50,11 +51,12 @@ class RunOnServer(RunKind):
         if request.draft.is_on(fields.FIT):
             training_folder = sources_in(request.draft, request.folder).users
             request = with_task_type(request, manifest_in(training_folder))
-        elif has_own_classes:
-            request = with_strategy(request, self._workspace.note_once)
-        elif is_pretrained or request.conventions.always_recommends:
+        elif not code and STORED_OBJECTS not in request.draft:
+            artifacts = sources_in(request.draft, request.folder).artifacts
+            request = with_head_strategy(request, artifacts, self._workspace.note_once)
             # Recommended training settings are defaults for a pretrained model, and in the demo for every model.
-            request = self._with_recommendations(request)
+            if not has_own_classes and (is_pretrained or request.conventions.always_recommends):
+                request = self._with_recommendations(request)
 
         resolver = resolve_and_check if request.conventions.stores_defaults else resolve
         run = resolver(request.draft, request.folder, request.origin)

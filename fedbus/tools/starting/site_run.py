@@ -18,6 +18,7 @@ from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_kinds import has_class_sums
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.errors import WrongUsageError
@@ -32,12 +33,15 @@ from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.simulation.update_size import check_update_size
 from fedbus.tools.starting.code_settings import code_of, has_own_model, python_of, with_code_settings
 from fedbus.tools.starting.fit_run import with_task_type
+from fedbus.tools.starting.new_head import with_head_strategy
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
 
 _OF_SERVER_DATA = (fields.EXAMPLES_PER_USER, fields.DATA, fields.HELD_OUT, fields.PARTITION, fields.EDGES)
 """Settings that describe examples on the server or on its edge servers, which a run at sites does not have."""
+_TRAIN_ON_ALL = fields.TRAIN_ON.to("all")
+"""Sites train on all examples by default, and not only on those that the current model gets wrong."""
 _SCHEMA_HINT = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"
 
 
@@ -66,8 +70,8 @@ class TrainingAtSites(RunKind):
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after loading the first model of its code or building one for its schema."""
         _refuse_server_data(request)
-        # Sites train on all examples by default, and not only on those that the current model gets wrong.
-        request = request.with_defaults(fields.TRAIN_ON.to("all"))
+        chosen = request
+        request = request.with_defaults(_TRAIN_ON_ALL)
         code = code_of(request)
         functions: frozenset[str] = frozenset()
         if code:
@@ -93,9 +97,9 @@ class TrainingAtSites(RunKind):
             manifest = self._write_own_model(request, config, code, folder)
             sources = SiteSources(folder, manifest, data_format, code, python)
         else:
-            folder, run = self._resolve_with_artifacts(request, for_code=bool(code))
+            folder, run = self._resolve_with_artifacts(request if code else chosen, for_code=bool(code))
             sources = SiteSources(folder, load_manifest(folder), data_format, code, python)
-        check_update_size(config, sources.manifest.trainable_count)
+        check_update_size(run.config, sources.manifest.trainable_count)
         return replace(run, sources=sources)
 
     def _write_own_model(self, request: RunRequest, config: RunConfig, code: str, folder: Path) -> CodeManifest:
@@ -119,7 +123,9 @@ class TrainingAtSites(RunKind):
         named_folder = artifacts_folder(named, request.folder) if named else None
         folder = artifacts_for(schema, request.pretrained_model, named_folder, self._listener, for_code=for_code)
         if not for_code:
-            draft = with_criterion(draft, schema)
+            draft = with_criterion(with_head_strategy(request, folder, self._listener.note).draft, schema)
+        if not has_class_sums(draft.get(fields.STRATEGY)):
+            draft = draft.with_defaults(_TRAIN_ON_ALL)
         # The artifacts now replace all sources from which they were built.
         draft = draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder))
         return folder, resolve_and_check(draft, origin=request.origin)

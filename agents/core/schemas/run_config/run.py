@@ -107,8 +107,8 @@ class RunConfig(Frozen):
     )
     strategy: str = setting(
         "fedavg",
-        "Aggregation strategy, which combines updates into a model. fedavg averages them. For new classes "
-        "of texts or photos, class-sums learns much faster.",
+        "Aggregation strategy, which combines updates into a model. fedavg averages them. A new head "
+        "on a frozen backbone gets class-sums instead, unless other settings need training steps.",
         metavar="NAME|MODULE:CLASS",
         max_length=128,
         group="Aggregation",

@@ -6,8 +6,8 @@
  */
 const MODELS = {
   table: '--model additive',
-  texts: '--model sentence-transformers/all-MiniLM-L6-v2 --strategy class-sums',
-  photos: '--model timm/mobilenetv3_small_100.lamb_in1k --strategy class-sums',
+  texts: '--model sentence-transformers/all-MiniLM-L6-v2',
+  photos: '--model timm/mobilenetv3_small_100.lamb_in1k',
 };
 type SiteData = keyof typeof MODELS;
 

@@ -8,7 +8,7 @@ export const SETTING_HELP = {
   users: 'Number of users, each with their own examples.',
   images_per_user: 'Examples per user. With unequal sizes it is the average, with the partition by-user or with visitors the maximum.',
   fraction: 'Fraction of the users that each round selects.',
-  strategy: 'Aggregation strategy, which combines updates into a model. fedavg averages them. For new classes of texts or photos, class-sums learns much faster.',
+  strategy: 'Aggregation strategy, which combines updates into a model. fedavg averages them. A new head on a frozen backbone gets class-sums instead, unless other settings need training steps.',
   strategy_settings: 'Settings of the strategy. The others keep their defaults.',
   max_update_norm: 'Largest allowed L2 norm of an update. With secure aggregation, clients clip to it, and its default is 0.3.',
   over_norm: 'Treatment of updates above the largest allowed norm: reject, or clip (scale down to that norm).',

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
 import typer
 
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.real_users import WITHHELD, SiteState
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL
 from fedbus.bus.errors import FedbusError
@@ -224,8 +223,8 @@ def _model_options(dataset: DatasetManifest) -> str:
     if dataset.table:
         return f" --model {'linear' if dataset.table.event else 'additive'}"
     if dataset.image:
-        return f" --model {FEW_PHOTOS_MODEL} --strategy {CLASS_SUMS}"
-    return f" --model {TEXT_MODEL} --strategy {CLASS_SUMS}" if dataset.vocabulary else ""
+        return f" --model {FEW_PHOTOS_MODEL}"
+    return f" --model {TEXT_MODEL}" if dataset.vocabulary else ""
 
 
 def _label_in_words(dataset: DatasetManifest) -> str:
