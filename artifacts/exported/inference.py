@@ -5,7 +5,7 @@ The file describes its own input and classes in its metadata.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from fedbus.artifacts.errors import ModelExportError
@@ -44,6 +44,7 @@ def inference_pieces(
     scaling: Scaling | None = None,
     eight_bits: bool = False,
     for_web: bool = False,
+    outputs: Sequence[int] = (),
     properties: Mapping[str, str],
 ) -> list[bytes | memoryview]:
     """Return a serialised ONNX model that contains all its weights, in pieces that share their memory.
@@ -60,6 +61,7 @@ def inference_pieces(
             standardises them itself.
         eight_bits: whether to store the weights in 8 bits instead of float32.
         for_web: whether a text classifier takes the input that transformers.js passes, instead of INPUTS.
+        outputs: the indices of the logits to return, if ``manifest`` names only some of the trained model's classes.
         properties: additional metadata of the ONNX file.
 
     Raises:
@@ -92,6 +94,8 @@ def inference_pieces(
         properties = {**properties, SCALING_KEY: scaling.model_dump_json()}
     if for_web and isinstance(manifest.model, TextClassifierSpec):
         whole_graph.take_token_ids(model, manifest.model)
+    if outputs:
+        whole_graph.keep_outputs(model, outputs)
     whole_graph.return_estimate(model, manifest.model)
     constants = folded(model, take_constants(model.graph, weights))
     if quantises:

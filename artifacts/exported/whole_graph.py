@@ -7,7 +7,7 @@ and `source` is the name of the exported model's input.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -101,6 +101,16 @@ def add_standardisation(model: Any, source: str, scaling: Scaling) -> None:
         numpy_helper.from_array(np.array(values, np.float64), name)
         for name, values in (("scaling.mean", scaling.mean), ("scaling.deviation", scaling.deviation))
     )
+
+
+def keep_outputs(model: Any, outputs: Sequence[int]) -> None:
+    """Let a classifier return only the logits with these indices."""
+    graph = model.graph
+    rename_values(graph, {LOGITS: "offered.all"})
+    graph.initializer.append(numpy_helper.from_array(np.array(outputs, np.int64), "offered.outputs"))
+    graph.node.append(helper.make_node("Gather", ["offered.all", "offered.outputs"], [LOGITS], axis=1))
+    graph.output[0].name = LOGITS
+    graph.output[0].type.tensor_type.shape.dim[1].dim_value = len(outputs)
 
 
 def take_token_ids(model: Any, spec: TextClassifierSpec) -> None:

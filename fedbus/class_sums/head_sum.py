@@ -22,7 +22,7 @@ from fedbus.agents.core.rounds.round_sum import SumInputs
 from fedbus.agents.core.rounds.server_update import AggregatedModel, StoreResult
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
-from fedbus.agents.core.schemas.class_sums import HeadCounts
+from fedbus.agents.core.schemas.class_sums import MAX_LISTED_CLASSES, HeadCounts
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.core.strategies.strategy import check_result
 from fedbus.bus.errors import ObjectMissingError
@@ -86,7 +86,12 @@ class HeadSum(IntegerSum):
         except (ImpossibleSumsError, SingularError) as error:
             raise UnusableSumError("a client has sent class sums that no examples can have") from error
         check_result("head", model, self._parameters)
-        return SolvedHead(model, memory.to_bytes(), counts=memory.counts)
+        return SolvedHead(model, memory.to_bytes(), counts=self._counts(memory))
+
+    def _counts(self, memory: HeadMemory) -> HeadCounts:
+        if not self._started.untrained or memory.shape.classes > MAX_LISTED_CLASSES:
+            return memory.counts
+        return memory.counts.model_copy(update={"unlearned": memory.classes_without_examples})
 
     def head_of(self, memory: HeadMemory) -> NDArray[np.float32]:
         """Return the head for all sums so far: float32 weights [classes, features], flattened, and then any biases."""

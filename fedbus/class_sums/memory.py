@@ -120,6 +120,13 @@ class HeadMemory:
         )
 
     @property
+    def classes_without_examples(self) -> tuple[int, ...]:
+        """Their indices. This is much quicker than ``total``, which computes a Gram matrix."""
+        has_examples = np.zeros(self.shape.classes, np.bool_) if self.merged is None else self.merged.counts > 0
+        has_examples[self.parts["label"][~self.parts["is_doubted"]]] = True
+        return tuple(np.flatnonzero(~has_examples).tolist())
+
+    @property
     def total(self) -> ClassSums:
         """The sums of all examples that count."""
         total = total_of(_accepted(self.parts), self.shape.classes)

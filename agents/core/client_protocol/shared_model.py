@@ -6,7 +6,7 @@ an earlier one. Once a run without visitors has ended, pages get its result.
 
 from __future__ import annotations
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunFinished, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.shared_model import Places, SharedModel
 from fedbus.agents.core.views.best import Contenders, contenders_with
 from fedbus.agents.core.views.model_choice import ModelChoice
@@ -24,6 +24,7 @@ class ModelInUse:
         """The clients with an update in the newest planned round, whose number is ``_choice.planned``."""
         self._trained: Contenders = ()
         """The trained models that can still turn out to be the result."""
+        self._unlearned: tuple[int, ...] = ()
 
     def fold(self, data: Payload) -> None:
         """Apply the run's next event."""
@@ -36,6 +37,8 @@ class ModelInUse:
                 self._visitors.add(data.client)
             case ModelEvaluated() if data.round > 0:
                 self._trained = contenders_with(data, self._trained, with_base=False)
+            case RunFinished():
+                self._unlearned = data.unlearned
         self._choice.fold(data)
 
     def described(self, *, is_open: bool) -> SharedModel:
@@ -55,6 +58,7 @@ class ModelInUse:
             places=places if is_open and config.population.takes_places else None,
             answers=model.answers if config.population.shares_model else None,
             trusted=model.head.trusted if model.head else 0,
+            unlearned=self._unlearned,
         )
 
     def _final_round(self) -> int:

@@ -26,6 +26,7 @@ from fedbus.agents.core.rounds.busy_users import BusyUsers
 from fedbus.agents.core.rounds.early_start import starts_early
 from fedbus.agents.core.rounds.intents import DROPPED_BY_OPERATOR, AssignTasks, Intent, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.kinds import RoundRequest, learning_of, population_of
+from fedbus.agents.core.rounds.learned_classes import LearnedClasses
 from fedbus.agents.core.rounds.progress import PROGRESS_EVENTS, RoundProgress
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.run_sentences import finished_run_sentence
@@ -102,6 +103,8 @@ class RunState:
         self.stop = StopRule(self.started.config)
         self._learning = learning_of(self.started.config)
         self._population = population_of(self.started.config)
+        self._classes: tuple[str, ...] = ()
+        self._learned = LearnedClasses(self.started)
         self._real: dict[str, None] = {}
         """The real users in their order, once the dataset is read. They get tasks even while away."""
         self._problems: dict[str, str] = {}
@@ -135,6 +138,7 @@ class RunState:
     def read_users(self, dataset: RunDataset) -> None:
         """Read the users from the run's dataset, without validating the run's settings."""
         self.users = tuple(user.user for user in dataset.users)
+        self._classes = dataset.classes
         self._holders = {user.user: user.holder for user in dataset.users if user.holder is not None}
         self._real = dict.fromkeys(self._population.real_users(self.started.config, dataset))
         self.states.begin(dataset.states)
@@ -146,6 +150,7 @@ class RunState:
         self.states.fold(stored)
         data = stored.event.data
         self.further_users.fold(data)
+        self._learned.fold(data)
         if isinstance(data, ImagesLabelled):
             # Only the first labels count.
             if data.user not in self.labelled:
@@ -480,7 +485,8 @@ class RunState:
 
     def _finished_event(self, status: Literal["completed", "failed"], reason: str, last: int) -> RunFinished:
         model = self.newest_model(last + 1)
-        return RunFinished(run=self.run, status=status, reason=reason[:MAX_SHORT_TEXT], rounds=last, final_model=model)
+        end = RunFinished(run=self.run, status=status, reason=reason[:MAX_SHORT_TEXT], rounds=last, final_model=model)
+        return self._learned.judged(end, self._last_model, self._classes) if self._last_model else end
 
 
 def quorum_of(fraction: float, users: int) -> int:

@@ -13,6 +13,10 @@ CLASS_SUMS = "class-sums"
 """Name of the strategy that solves for a linear head."""
 MAX_REMOVED = 100
 """Most rounds, and most visitors, that one request takes out."""
+MAX_LISTED_CLASSES = 1_000
+"""Most classes of a model whose unlearned ones are tracked. Longer lists would make events large."""
+_ClassIndex = Annotated[int, Field(ge=0, lt=MAX_LISTED_CLASSES)]
+ClassIndices = Annotated[tuple[_ClassIndex, ...], Field(max_length=MAX_LISTED_CLASSES)]
 
 
 class Removal(Frozen):
@@ -33,6 +37,7 @@ class HeadCounts(Frozen):
     trusted: Count = Field(description="the operator's examples in it")
     doubted: Count = Field(description="further labels that are left out, because the trusted examples contradict them")
     first_removable: RoundNumber = Field(description="labels can be taken out from this round on")
+    unlearned: ClassIndices = optional((), "indices of the classes without any example, if the run began untrained")
 
 
 class FirstHead(HeadCounts):

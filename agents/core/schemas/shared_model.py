@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.agents.core.schemas.class_sums import ClassIndices
+from fedbus.bus.schemas.values import Frozen, Ref, optional
 
 
 class Places(Frozen):
@@ -31,3 +32,4 @@ class SharedModel(Frozen):
         "round that trains it, and a masked update counts as one",
     )
     trusted: int = Field(default=0, ge=0, description="only with class sums: the operator's examples in this model")
+    unlearned: ClassIndices = optional((), "only once the run has ended: indices of the classes not to offer")

@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { OwnData } from '../../src/dashboard/own/examples';
+import { withoutClasses } from '../../src/dashboard/own/guesses';
 
 const text = (item: string) => ({ item, label: null });
 
@@ -11,6 +12,26 @@ test('examples that were converted for one model are withdrawn at once for anoth
   expect(texts.shard).toBeNull();
   await converting;
   expect(texts.shard).toEqual(Uint8Array.of(2));
+});
+
+test('only an example without a label gets the prediction, and one with an unknown label is not trained on', async () => {
+  const { texts } = new OwnData(vi.fn(), vi.fn());
+  await texts.add([null, 'ham', 'maybe', ''].map((label) => ({ item: 'a', label })));
+  const classes = ['ham', 'spam'];
+  const predictions = [1, 1, 1, 1];
+  texts.accept(classes, predictions);
+  expect(texts.chosen.map(({ label }) => label)).toEqual(['spam', 'ham', 'maybe', '']);
+  expect(texts.labels(classes, predictions)).toEqual([1, 0, null, null]);
+  // The next run has other classes.
+  expect(texts.labels(['maybe', 'never'], predictions)).toEqual([null, null, 0, null]);
+});
+
+test('a class that the model has not learned is no guess', () => {
+  const guesses = [0.375, 0.5, 0.125].map((share, index) => ({ index, share }));
+  expect(withoutClasses(guesses, [1])).toEqual([
+    { index: 0, share: 0.75 },
+    { index: 2, share: 0.25 },
+  ]);
 });
 
 describe('training on own examples', () => {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
@@ -47,8 +47,19 @@ async def find_held_out(bus: EventBus, started: RunStarted, datasets: Iterable[P
     return None
 
 
-def score_file(path: Path, held_out: bytes, scaling: Scaling | None, progress: Callable[[int, int], None]) -> Score:
-    """Return the score of an ONNX file. ``scaling`` is how the examples were standardised, if they were."""
+def score_file(
+    path: Path,
+    held_out: bytes,
+    scaling: Scaling | None,
+    progress: Callable[[int, int], None],
+    unlearned: Sequence[int] = (),
+) -> Score:
+    """Return the score of an ONNX file.
+
+    Args:
+        scaling: how the examples were standardised, if they were.
+        unlearned: the indices of the run's classes that the file lacks.
+    """
     session = ExportedSession(path)
     task_type = open_task_type(session.kind, session.facts)
     examples, labels = task_type.decode(held_out)
@@ -61,7 +72,13 @@ def score_file(path: Path, held_out: bytes, scaling: Scaling | None, progress: C
             inputs = (inputs * scaling.deviation + scaling.mean).astype(np.float32)
         outputs.append(task_type.output_slice(_as_in_training(session, session.run(inputs))))
         progress(start + len(inputs), len(examples))
-    return task_type.scores(np.concatenate(outputs), labels).score
+    return task_type.scores(with_all_classes(np.concatenate(outputs), unlearned), labels).score
+
+
+def with_all_classes(logits: NDArray[np.float32], lacking: Sequence[int]) -> NDArray[np.float32]:
+    """Return the logits with a column for each lacking class, which is never predicted. Their indices ascend."""
+    positions = [index - earlier for earlier, index in enumerate(lacking)]
+    return np.insert(logits, positions, -np.inf, axis=1) if lacking else logits
 
 
 def _as_in_training(session: ExportedSession, outputs: NDArray[np.float32]) -> NDArray[np.float32]:

@@ -34,6 +34,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.user_dataset import TENSOR_ERRORS
+from fedbus.tools.analysis.file_score import with_all_classes
 
 
 class ComparisonError(FedbusError):
@@ -83,9 +84,12 @@ def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> ModelCom
     models = [_open(path, artifacts) for path in (a, b)]
     (task_type_a, facts_a), (task_type_b, facts_b) = map(_describe, models)
     task_type = open_task_type(task_type_a, facts_a)
-    classes = facts_a.classes
+    # An export lacks the classes that its run has not learned.
+    classes = load_dataset(data, verify=False).classes if data.is_dir() else facts_a.classes
+    if not _is_part(facts_a.classes, classes):
+        raise ComparisonError(f"{data} and the models have different classes")
     examples, labels = _labelled(data, classes, task_type)
-    if facts_b.classes != classes or task_type_b != task_type_a:
+    if not _is_part(facts_b.classes, classes) or task_type_b != task_type_a:
         raise ComparisonError(
             "the two models have different classes or task types", hint="build them with the same labels"
         )
@@ -95,7 +99,17 @@ def compare_models(a: Path, b: Path, data: Path, *, artifacts: Path) -> ModelCom
         model.logits(examples) if isinstance(model, InferenceModel) else _outputs(path, model, examples, labels)
         for path, model in zip((a, b), models, strict=True)
     ]
-    return compare((str(a), str(b)), task_type, (outputs[0], outputs[1]), labels, classes)
+    first, second = (
+        with_all_classes(output, [index for index, name in enumerate(classes) if name not in facts.classes])
+        for output, facts in zip(outputs, (facts_a, facts_b), strict=True)
+    )
+    return compare((str(a), str(b)), task_type, (first, second), labels, classes)
+
+
+def _is_part(some: Sequence[str], classes: Sequence[str]) -> bool:
+    """Return whether ``classes`` has these names in the same order."""
+    wanted = set(some)
+    return [name for name in classes if name in wanted] == list(some)
 
 
 def compare(
@@ -234,8 +248,6 @@ def _labelled(data: Path, classes: tuple[str, ...], task_type: TaskType) -> tupl
     """Return the examples of a dataset folder or a file that have a label, and their class indices."""
     if data.is_dir():
         dataset = load_dataset(data)
-        if dataset.classes != classes:
-            raise ComparisonError(f"{data} and the models have different classes")
         examples = dataset.examples
         labels = dataset.labels
     else:

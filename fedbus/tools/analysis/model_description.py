@@ -13,7 +13,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec
 from fedbus.bus.manual import with_package_pages
 from fedbus.data.catch_all import catch_all_of
-from fedbus.data.wording import first_of, markdown_text, size_text
+from fedbus.data.wording import first_of, markdown_text, size_text, some_of
 from fedbus.tools.analysis.run_model import RunModel
 
 _REFITTED = (
@@ -43,13 +43,15 @@ def describe_result(model: RunModel) -> str:
 
 def introduction(model: RunModel) -> str:
     """Return the first paragraphs of the README as Markdown: warnings, the model's origin, score and privacy."""
-    name = f"global model after round {model.round}" if model.round else "base model"
+    origin = "Not trained by this run: this is the base model"
+    if model.round:
+        origin = f"Trained by federated learning: this is the global model after round {model.round}"
     # The README of a fit begins with its result, which repeats the findings of the start.
     in_result = model.fitted.warnings if model.fitted else []
     doubts = [with_package_pages(doubt) for doubt in model.doubts if doubt not in in_result]
     text = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in doubts)
     text += (
-        f"Trained by federated learning: this is the {name} of the fedbus run {markdown_text(model.run)}. "
+        f"{origin} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."
     )
     # The caveat is about the training examples, so it does not apply to the base model.
@@ -58,9 +60,20 @@ def introduction(model: RunModel) -> str:
         if model.score is None:
             text += " It has no score on test examples."
     own_agents = markdown_text(" ".join(model.own_agents))
-    for paragraph in (markdown_text(score_in_words(model)), own_agents, model.privacy):
+    score = f"{score_in_words(model)} {describe_unlearned(model)}".strip()
+    for paragraph in (markdown_text(score), own_agents, model.privacy):
         text = f"{text}\n\n{paragraph}".rstrip()
     return text
+
+
+def describe_unlearned(model: RunModel) -> str:
+    """Return sentences on the classes that the export leaves out, or an empty text."""
+    if not model.unlearned:
+        return ""
+    assert isinstance(model.manifest, ArtifactManifest)
+    names = some_of([model.manifest.model.classes[index] for index in model.unlearned], 20)
+    text = f"The model leaves out {names}, for lack of training examples."
+    return f"{text} So does its score." if model.scored_by else text
 
 
 def describe_precision(manifest: ArtifactManifest) -> str:

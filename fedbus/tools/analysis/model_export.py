@@ -15,6 +15,7 @@ from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
 from fedbus.artifacts.exported.inference import inference_pieces
 from fedbus.artifacts.exported.model_info import MODEL_INFO, describe_info, model_info
+from fedbus.artifacts.exported.offered_classes import offered_manifest, offered_weights
 from fedbus.artifacts.exported.pretrained import (
     ADAPTER_WEIGHTS,
     CARD,
@@ -145,6 +146,8 @@ def write_model_files(
     measure: Measuring = lambda file: "",
 ) -> list[Path]:
     """Do as ``write_model`` does, in the folder of ``replacing_export``."""
+    if model.why_untrained:
+        raise ModelExportError(f"{model.run} has no trained model", hint=model.why_untrained)
     if isinstance(model.manifest, CodeManifest):
         return _write_code_model(model, model.manifest, out, forms, introduction(model))
     if isinstance(model.manifest, FitManifest):
@@ -164,20 +167,25 @@ def _write_graph_model(
     has_onnx = eight_bits or ExportFormat.ONNX in forms
     # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.
     is_pretrained = ExportFormat.SAFETENSORS in forms and not is_own(manifest)
-    config = find_config(manifest, model.weights, bases) if is_pretrained else None
+    # The graphs take all weights, and drop the logits of unlearned classes. The other formats drop their rows.
+    weights = model.weights
+    if model.outputs:
+        weights = offered_weights(manifest, weights, model.outputs)
+        manifest = offered_manifest(manifest, model.outputs)
+    config = find_config(manifest, weights, bases) if is_pretrained else None
     is_for_web = has_onnx and (eight_bits or is_pretrained) and suits_web(manifest, config)
     paths = []
     if config is not None:
-        paths += write_pretrained(out, manifest, model.weights, config)
+        paths += write_pretrained(out, manifest, weights, config)
     elif ExportFormat.SAFETENSORS in forms:
-        paths += write_state(out, manifest, model.weights)
+        paths += write_state(out, manifest, weights)
     if has_onnx:
         paths += _write_graphs(model, manifest, out, eight_bits=eight_bits, is_for_web=is_for_web)
     paths += write_tokenizer(out, model.files)
     if ExportFormat.ADAPTER in forms:
-        paths += write_adapter(out, manifest, model.weights)
+        paths += write_adapter(out, manifest, weights)
     paths += _write_raw_and_schema(model, out, forms)
-    write_atomically(out / MODEL_INFO, model_info(manifest, model.scaling))
+    write_atomically(out / MODEL_INFO, model_info(manifest, model.scaling, model.outputs))
     if is_for_web:
         paths += write_web_settings(out, manifest, eight_bits=eight_bits)
 
@@ -188,7 +196,7 @@ def _write_graph_model(
         describe_predicting(manifest.model, has_table=model.table is not None) if has_onnx else "",
         usage_section(manifest, pretrained=is_pretrained, onnx=onnx_file, scaling=model.scaling, table=model.table),
         web_usage(manifest) if is_for_web else "",
-        describe_info(manifest, model.scaling),
+        describe_info(manifest, model.scaling, model.outputs),
     ]
     card = write_card(out, manifest, "\n\n".join(filter(None, sections)))
     return [*dict.fromkeys(paths), out / MODEL_INFO, card]
@@ -207,6 +215,7 @@ def _write_graphs(
             scaling=model.scaling,
             eight_bits=eight_bits,
             for_web=for_web,
+            outputs=model.outputs,
             properties=_origin(model),
         )
         with replacing(path) as file:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path, PurePath
@@ -16,7 +16,9 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, ModelPublished, RunStarted
+from fedbus.agents.core.rounds.learned_classes import FEWEST_CLASSES
+from fedbus.agents.core.schemas.class_sums import HeadCounts
+from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, ModelPublished, RunFinished, RunStarted
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -89,6 +91,8 @@ class RunModel:
         fitted: the result of a fit, if this is its last model.
         has_prepared_rows: whether its data were a prepared dataset, in which the schema has imputed the missing values.
         uses_all_rows: whether it was also fitted to the rows that sites hold out.
+        unlearned: the indices of the classes of which it has seen no example.
+        why_untrained: why it has learned nothing, or an empty text. Such a model cannot be exported.
     """
 
     run: str
@@ -116,6 +120,15 @@ class RunModel:
     fitted: FitResult | None = None
     has_prepared_rows: bool = False
     uses_all_rows: bool = False
+    unlearned: tuple[int, ...] = ()
+    why_untrained: str = ""
+
+    @property
+    def outputs(self) -> tuple[int, ...]:
+        """The indices of the classes that it has learned, or none if these are all."""
+        if not (self.unlearned and isinstance(self.manifest, ArtifactManifest)):
+            return ()
+        return tuple(sorted(set(range(len(self.manifest.model.classes))) - set(self.unlearned)))
 
     @property
     def trained(self) -> NDArray[np.float32]:
@@ -175,6 +188,7 @@ async def fetched_model(
     # Only a fit has coefficients, and they describe its last model.
     if has.coefficients and number == candidates.newest:
         fitted = await read_result(bus.objects, await events_so_far(bus, started.run, ModelPublished))
+    unlearned, why_untrained = await _what_is_unlearned(bus, started.run, number, dataset.classes)
     with temporary_folder("export") as folder:
         local_files = _files_in(artifacts)
         files = {role: await _fetch(bus, manifest.files[role], local_files, folder / role) for role in roles}
@@ -208,7 +222,31 @@ async def fetched_model(
             fitted=fitted,
             has_prepared_rows=not started.config.population.keeps_examples,
             uses_all_rows=started.config.uses_all_rows,
+            unlearned=unlearned,
+            why_untrained=why_untrained,
         )
+
+
+async def _what_is_unlearned(
+    bus: EventBus, run: str, number: int, classes: Sequence[str]
+) -> tuple[tuple[int, ...], str]:
+    """Return the unlearned classes of a round's model, and why it has learned nothing, if so."""
+    if number == 0:
+        return (), ""
+    unlearned: tuple[int, ...] = ()
+    for subjects in (filter_of(RunFinished, run=run), filter_of(ModelPublished, run=run, round=str(number))):
+        stored = await bus.find(subjects)
+        match stored.event.data if stored else None:
+            case RunFinished(has_learned_nothing=True, reason=reason):
+                return (), reason
+            case RunFinished() as finished:
+                unlearned = finished.unlearned
+            case ModelPublished(head=HeadCounts() as head):
+                # Class sums tell this for each round, also while the run is open.
+                unlearned = head.unlearned
+    if unlearned and len(classes) - len(unlearned) < FEWEST_CLASSES:
+        return (), f"round {number} has examples of fewer than two classes; export a model once it has more"
+    return unlearned, ""
 
 
 async def _fetch(bus: EventBus, file: ArtifactFile, local_files: Mapping[str, Path], target: Path) -> Path:

@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.artifacts.fit_manifest import FitManifest
-from fedbus.artifacts.manifest import FROM_NAMES_KEY, TRAINABLE, ArtifactManifest
+from fedbus.artifacts.manifest import FROM_NAMES_KEY, SUGGESTED_KEY, TRAINABLE, ArtifactManifest
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
@@ -109,6 +109,7 @@ async def publish_start(
         # The aggregator needs the sizes of the batch norms, to tell their running statistics from the other parameters.
         batch_norms=batch_norms_of(manifest) if manifest else (),
         new_head=may_have_new_head and manifest is not None and _has_random_head(manifest, sources.base_model),
+        untrained=manifest is not None and _is_untrained(config, manifest, sources.base_model),
         findings=sources.findings,
         fit=await _first_sums(bus, config, sources) if config.fit else _sums_for(config, manifest),
         # This supplies the field `dataset` in every run, and the hostile users if the run simulates an attack.
@@ -120,6 +121,17 @@ async def publish_start(
         started = await with_first_head(bus.objects, started)
     await bus.publish(started)
     return started
+
+
+def _is_untrained(config: RunConfig, manifest: ArtifactManifest, base_model: Ref) -> bool:
+    """Return whether a run surely starts from a model that has seen no example of its classes."""
+    if config.population.keeps_coming and manifest.base.get(FROM_NAMES_KEY):
+        # A page is meant to predict from the names of the classes until its visitors have taught them.
+        return False
+    if config.has_class_sums:
+        return True
+    has_random_weights = manifest.has_new_head or SUGGESTED_KEY in manifest.base
+    return has_random_weights and base_model.sha256 == manifest.files[TRAINABLE].sha256
 
 
 def _has_random_head(manifest: ArtifactManifest, base_model: Ref) -> bool:

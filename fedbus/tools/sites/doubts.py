@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import hashlib
 
+from fedbus.agents.core.learning.task_types import traits_of
+from fedbus.agents.core.schemas.class_sums import MAX_LISTED_CLASSES
 from fedbus.agents.core.schemas.real_users import Doubt
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.values import Frozen
@@ -48,12 +50,14 @@ class Reading(Frozen):
         findings: the kinds of the findings that make scores doubtful.
         trains: whether the site has enough examples of a class to train.
         persons: None if each example is a person, and in a fit, whose learner counts them.
+        classes: the indices of the classes that it trains on. None in a fit.
     """
 
     fingerprint: int
     findings: tuple[str, ...]
     trains: bool
     persons: PersonCounts | None = None
+    classes: tuple[int, ...] | None = None
 
     @classmethod
     def of(cls, run: SiteRun) -> Reading | None:
@@ -82,6 +86,21 @@ def doubts_of(setup: SiteSetup, run: SiteRun) -> tuple[Doubt, ...]:
     if _has_changed(run, fingerprint):
         doubts.append("changed_data")
     return tuple(dict.fromkeys(doubts))
+
+
+def classes_to_report(setup: SiteSetup, run: SiteRun) -> tuple[int, ...] | None:
+    """Return the classes that a site trains on, or None if the run need not or must not know them."""
+    reading = Reading.of(run)
+    if reading is None or setup.code:
+        return None
+    if not reading.trains:
+        return ()
+    config = run.started.config
+    # Class sums show the classes themselves. Secure aggregation hides what each site has trained on.
+    if not run.started.untrained or config.has_class_sums or config.protection:
+        return None
+    has_few_classes = traits_of(config.kind).named_classes and len(run.dataset.classes) <= MAX_LISTED_CLASSES
+    return reading.classes if has_few_classes else None
 
 
 def _fingerprint_of_files(setup: SiteSetup) -> str:

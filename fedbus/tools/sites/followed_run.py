@@ -491,7 +491,8 @@ class FollowedRun:
         # A run can end while a site that has taken part waits for a new approval, as after a start without --no-ask.
         # Nobody can approve it then, and the site would lose the model.
         has_taken_part = consent.lacking == "undecided" and self._work_folder.exists()
-        if finished.rounds and (has_taken_part or not consent.lacking):
+        has_model = finished.rounds > 0 and not finished.has_learned_nothing
+        if has_model and (has_taken_part or not consent.lacking):
             if self._participant is None:
                 # The export sends nothing to the coordinator, so it may also read data that are not usable for
                 # releases.

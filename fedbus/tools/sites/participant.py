@@ -28,7 +28,7 @@ from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.own_code.results import check_update
 from fedbus.tools.sites.code_learner import as_site_problem
-from fedbus.tools.sites.doubts import PersonCounts, Reading, doubts_of
+from fedbus.tools.sites.doubts import PersonCounts, Reading, classes_to_report, doubts_of
 from fedbus.tools.sites.learner import (
     LocalTask,
     SiteLearner,
@@ -83,8 +83,14 @@ class Participant:
         """The event with which the site accepts the run."""
         examples, held_out = self.learner.sizes
         run = self.run
-        doubts = doubts_of(self._setup, run)
-        return UserJoined(run=run.started.run, user=run.site, examples=examples, held_out=held_out, doubts=doubts)
+        return UserJoined(
+            run=run.started.run,
+            user=run.site,
+            examples=examples,
+            held_out=held_out,
+            doubts=doubts_of(self._setup, run),
+            classes=classes_to_report(self._setup, run),
+        )
 
     @property
     def own_cells(self) -> OwnCells | None:

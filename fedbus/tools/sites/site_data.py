@@ -105,7 +105,9 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
             held_out=held_out_persons.total(len(keys)),
             smaller_half=min(map(held_out_persons.count, halves or ()), default=0),
         )
-    keep_findings(run, findings, fingerprint, trains=examples.has_full_class, persons=counts)
+    assert examples.training.labels is not None
+    classes = tuple(sorted(set(examples.training.labels.tolist())))
+    keep_findings(run, findings, fingerprint, trains=examples.has_full_class, persons=counts, classes=classes)
     return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class, held_out_persons)
 
 
@@ -118,7 +120,13 @@ def _invalid_value_findings(encoder: Encoder, setup: SiteSetup) -> Iterator[Find
 
 
 def keep_findings(
-    run: SiteRun, findings: Sequence[Finding], fingerprint: int, *, trains: bool, persons: PersonCounts | None = None
+    run: SiteRun,
+    findings: Sequence[Finding],
+    fingerprint: int,
+    *,
+    trains: bool,
+    persons: PersonCounts | None = None,
+    classes: tuple[int, ...] | None = None,
 ) -> None:
     """Log the findings, and keep those that make scores doubtful in the run's folder.
 
@@ -126,6 +134,7 @@ def keep_findings(
         fingerprint: a number that changes with the examples.
         trains: whether the site has enough examples of a class to train.
         persons: None if each example is a person.
+        classes: the indices of the classes that it trains on.
     """
     for finding in findings:
         log.warning("%s", finding)
@@ -133,7 +142,7 @@ def keep_findings(
     write_atomically(run.own_findings, "".join(f"{finding.evidence}\n" for finding in doubtful).encode())
     kinds = tuple(finding.kind for finding in doubtful)
     # The evidence stays at the site. When it joins the run, it reports only codes that follow from this record.
-    Reading(fingerprint=fingerprint, findings=kinds, trains=trains, persons=persons).write(run)
+    Reading(fingerprint=fingerprint, findings=kinds, trains=trains, persons=persons, classes=classes).write(run)
 
 
 def _divides_examples(source: SiteSource) -> bool:

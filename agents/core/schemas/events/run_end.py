@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from fedbus.agents.core.schemas.class_sums import ClassIndices
 from fedbus.agents.core.schemas.events.base import DISPATCHER, LABELLER, UserToken
 from fedbus.agents.core.schemas.results import OpenRun
 from fedbus.bus.schemas.audit import Person
@@ -29,6 +30,8 @@ class RunFinished(Payload):
     rounds: int = Field(ge=0, description="number of rounds that have a model")
     final_model: Ref | None = Field(default=None, description="newest model of the run, if it is known")
     by: Person = optional("", "only in live runs at sites: who cancelled the run; empty if unknown")
+    unlearned: ClassIndices = optional((), "indices of the classes without training examples, which are not offered")
+    has_learned_nothing: bool = optional(False, "all updates were empty or had one class, so there is no model to use")
 
 
 class SiteWithdrawn(Payload):

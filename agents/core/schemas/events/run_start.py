@@ -7,7 +7,7 @@ from typing import Annotated, Self
 from pydantic import FailFast, Field
 
 from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
-from fedbus.agents.core.schemas.class_sums import FirstHead
+from fedbus.agents.core.schemas.class_sums import ClassIndices, FirstHead
 from fedbus.agents.core.schemas.events.base import LABELLER, HelperToken, UserToken
 from fedbus.agents.core.schemas.fits import FitAnswer, FitProgress
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
@@ -67,6 +67,7 @@ class RunStarted(Payload):
     true_classes: bool = optional(False, "only with a labeller: the test photos have the classes of their folders")
     labeller_score: LabellerScore | None = optional(None, "how the run's labeller does against these true classes")
     new_head: bool = optional(False, "only with a labeller, and without class sums: the base model's head is random")
+    untrained: bool = optional(False, "the base model has learned no class yet; earlier versions did not record this")
     fit: FitProgress | None = optional(None, "only in fits and with class sums: what round 1 needs")
     head: FirstHead | None = optional(None, "only with class sums: what the base model rests on")
     server_state: Ref | None = optional(None, "only with class sums: those of the class names and trusted examples")
@@ -140,6 +141,9 @@ class UserJoined(Payload):
     column: ColumnName = optional("", "the column of the run's schema that has the problem")
     doubts: Annotated[tuple[Doubt, ...], Field(max_length=len(DOUBTS))] = optional(
         (), "why its scores may mean little, as codes that tell nothing of its data's content"
+    )
+    classes: ClassIndices | None = optional(
+        None, "indices of the classes that it trains on; empty: its updates are empty; null: it does not tell"
     )
     fit: FitAnswer | None = optional(
         None, "only in a fit without differential privacy: its minimum, and remarks on its rows"

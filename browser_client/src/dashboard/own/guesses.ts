@@ -1,6 +1,7 @@
 /** The predictions of one of a run's models for examples from this device. Predicting changes no model. */
 import { useEffect } from 'preact/hooks';
 import { displayName } from '../../runs/details';
+import { sum } from '../../runs/statistics';
 import type { Guess } from '../../training/logits';
 import { useModel } from '../context';
 import { percent } from '../format';
@@ -32,7 +33,10 @@ export function useGuesses({ playback }: OpenRun, round: number, shard: Uint8Arr
     void tab.load().then((loaded) => loaded.guess(playback.run, spec, shard, model));
   }, [shard, spec === undefined, model?.sha256]);
   const guesses = tab.participation?.guessesFor(playback.run, shard) ?? null;
-  if (guesses !== null) return { guesses, status: '' };
+  if (guesses !== null) {
+    const unlearned = playback.latestData('fedbus.run.finished')?.unlearned ?? [];
+    return { guesses: guesses.map((ofExample) => withoutClasses(ofExample, unlearned)), status: '' };
+  }
   if (spec !== undefined) return { guesses, status: 'The model is making its predictions.' };
   return {
     guesses,
@@ -40,6 +44,13 @@ export function useGuesses({ playback }: OpenRun, round: number, shard: Uint8Arr
       ? 'The run has ended before its first round, so there are no predictions.'
       : 'The model makes its predictions as soon as the first round starts.',
   };
+}
+
+/** Return the guesses without the classes that the model has not learned. The others share their probability. */
+export function withoutClasses(guesses: readonly Guess[], unlearned: readonly number[]): readonly Guess[] {
+  const removed = sum(guesses.filter(({ index }) => unlearned.includes(index)).map(({ share }) => share));
+  const kept = guesses.filter(({ index }) => !unlearned.includes(index));
+  return kept.map(({ index, share }) => ({ index, share: share / (1 - removed) }));
 }
 
 /** Format the guesses for one example: "cat 80%, dog 15%". */

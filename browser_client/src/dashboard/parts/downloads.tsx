@@ -26,6 +26,7 @@ function useDownloads(run: OpenRun) {
   // limited to one run (`me.run`). Models and photos also need a token that may train.
   const isServed = run.feed !== null && dashboard.me?.run === null;
   const mayTrain = isServed && dashboard.hasRole('train');
+  const hasModel = !run.playback.latestData('fedbus.run.finished')?.has_learned_nothing;
   const save = async (path: string): Promise<void> => {
     setBusy(path);
     setProblem('');
@@ -39,13 +40,13 @@ function useDownloads(run: OpenRun) {
     }
     setBusy('');
   };
-  return { round, isServed, mayTrain, busy, problem, save };
+  return { round, isServed, mayTrain, hasModel, busy, problem, save };
 }
 
 /** The button for the run's model, if the token may load it. */
 export function ModelDownload({ run }: { run: OpenRun }): JSX.Element | null {
-  const { round, mayTrain, busy, problem, save } = useDownloads(run);
-  if (!mayTrain) return null;
+  const { round, mayTrain, hasModel, busy, problem, save } = useDownloads(run);
+  if (!mayTrain || !hasModel) return null;
   const label = round === newestRound(run.playback.view) ? 'Download model' : `Download ${roundName(round)}`;
   return (
     <>
@@ -59,7 +60,7 @@ export function ModelDownload({ run }: { run: OpenRun }): JSX.Element | null {
 
 export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
-  const { round, isServed, mayTrain, busy, problem, save } = useDownloads(run);
+  const { round, isServed, mayTrain, hasModel, busy, problem, save } = useDownloads(run);
   const button = (label: string, path: string): JSX.Element => (
     <button type="button" class="quiet" disabled={busy !== ''} onClick={() => void save(path)}>
       {label}
@@ -71,7 +72,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const modelLabel = wording.modelFile(round, isOnnx);
   const buttons = (
     <div class="tools">
-      {mayTrain && button(modelLabel, `rounds/${round}/model.zip`)}
+      {mayTrain && hasModel && button(modelLabel, `rounds/${round}/model.zip`)}
       {(isServed || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
       {isServed && button('Report', 'report.html')}
       {mayTrain && hasPhotos(run) && button('Report with photos', 'report-with-photos.html')}
@@ -82,7 +83,12 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       <div role="status">{busy !== '' && 'Preparing the file …'}</div>
       <Problem>{problem}</Problem>
       <p class="lead">
-        <code>{`fedbus model export ${view.run} --round ${round} -o model`}</code> writes the {wording.exported(round)}.{' '}
+        {hasModel && (
+          <>
+            <code>{`fedbus model export ${view.run} --round ${round} -o model`}</code> writes the{' '}
+            {wording.exported(round)}.{' '}
+          </>
+        )}
         {!isServed && !run.table && (
           <>
             <code>fedbus report {view.run}</code> writes a report, which offers the table.{' '}

@@ -72,7 +72,9 @@ export async function load(
     const hint = 'Build it again with `fedbus artifacts build`.';
     throw new InputError('engine_unavailable', "only the gateway's own page can train this model", hint);
   }
-  const classes = classesOf(manifest, request.classes);
+  const unlearned = runSource?.shared.unlearned ?? [];
+  const learned = manifest.model.classes.filter((_, index) => !unlearned.includes(index));
+  const classes = classesOf(manifest, request.classes ?? (unlearned.length > 0 ? learned : null));
   const openTaskType = taskTypeOf(manifest);
   const taskType = openTaskType(manifest.model);
 

@@ -279,6 +279,7 @@ export const HeadCounts = record({
   trusted: integer(0),
   doubted: integer(0),
   first_removable: integer(0),
+  unlearned: withDefault(list(integer(0)), []),
 });
 export type HeadCounts = Checked<typeof HeadCounts>;
 
@@ -365,6 +366,8 @@ export const RunFinished = record({
   status: literal('completed', 'failed', 'cancelled'),
   reason: withDefault(text(), ''),
   by: withDefault(text(), ''),
+  unlearned: withDefault(list(integer(0)), []),
+  has_learned_nothing: withDefault(flag, false),
 });
 export type RunFinished = Checked<typeof RunFinished>;
 
@@ -456,6 +459,7 @@ export const FirstHead = record({
   trusted: integer(0),
   doubted: integer(0),
   first_removable: integer(0),
+  unlearned: withDefault(list(integer(0)), []),
   classes: integer(0),
   features: integer(0),
 });
@@ -476,6 +480,7 @@ export const RunStarted = record({
   true_classes: withDefault(flag, false),
   labeller_score: optional(LabellerScore),
   new_head: withDefault(flag, false),
+  untrained: withDefault(flag, false),
   fit: optional(FitProgress),
   head: optional(FirstHead),
   server_state: optional(Ref),
@@ -604,6 +609,8 @@ export const FitAnswer = record({
   outlines: withDefault(list(ColumnOutline), []),
   guards_label: withDefault(flag, false),
   counts_persons: withDefault(flag, false),
+  stops_for_doubts: withDefault(flag, false),
+  has_clusters: withDefault(flag, false),
 });
 export type FitAnswer = Checked<typeof FitAnswer>;
 
@@ -617,6 +624,7 @@ export const UserJoined = record({
   column: withDefault(text(), ''),
   doubts: withDefault(list(literal('changed_data', 'no_full_class', 'persons', 'copies', 'time', 'leak',
     'other_finding', 'few_rows', 'few_cases', 'few_persons')), []),
+  classes: optional(list(integer(0))),
   fit: optional(FitAnswer),
 });
 export type UserJoined = Checked<typeof UserJoined>;

@@ -95,6 +95,7 @@ export const SharedModel = record({
   places: optional(Places),
   answers: optional(integer(0)),
   trusted: withDefault(integer(0), 0),
+  unlearned: withDefault(list(integer(0)), []),
 });
 export type SharedModel = Checked<typeof SharedModel>;
 

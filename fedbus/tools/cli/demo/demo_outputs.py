@@ -52,7 +52,7 @@ def written_models(view: RunView, *, with_newest: bool = True) -> dict[Path, int
     The demo's folder itself gets the run's result. If the newest model is another one, it goes into ``NEWEST_FOLDER``.
     """
     newest = view.newest_model_round
-    if newest == 0:
+    if newest == 0 or (view.finished and view.finished.has_learned_nothing):
         return {}
     chosen = view.result_round
     models = {Path(): chosen}

@@ -135,7 +135,8 @@ def simulate_command(
         if from_run:
             prepared, copies = asyncio.run(_from_run(options, from_run, choice, folder))
         else:
-            prepared = prepare_in_terminal(request_of(options, config_file))
+            uses_torch = bool(device) or engine == "torch"
+            prepared = prepare_in_terminal(replace(request_of(options, config_file), needs_training=uses_torch))
             copies = None
         simulate_and_write(run, prepared, simulation_options, copies, outputs)
 
@@ -240,7 +241,8 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
         await record_run(bus, run, path, include=outputs.include)
     exported = ""
     # A failed training still exports its result. A fit has a usable model only if it has completed.
-    has_models = simulated.finished.rounds and not simulated.started.config.learning.converges
+    has_learned = simulated.finished.rounds > 0 and not simulated.finished.has_learned_nothing
+    has_models = has_learned and not simulated.started.config.learning.converges
     if out is not None and (has_models or simulated.finished.status == "completed"):
         async with fetched_model(bus, simulated.started, None) as model:
             paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))

@@ -13,7 +13,12 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import markdown_text
 from fedbus.tools.analysis.file_score import find_held_out, score_file
-from fedbus.tools.analysis.model_description import describe_best, describe_eight_bits, describe_result
+from fedbus.tools.analysis.model_description import (
+    describe_best,
+    describe_eight_bits,
+    describe_result,
+    describe_unlearned,
+)
 from fedbus.tools.analysis.model_export import (
     DEFAULT_FORMS,
     INFERENCE,
@@ -87,8 +92,9 @@ async def export(
         opened_run(run, command="model") as source,
         fetched_model(source.bus, source.started, choice, artifacts=artifacts, for_eight_bits=eight_bits) as model,
     ):
-        if note := _note_on_round(run, model, choice):
-            errors.print(note, soft_wrap=True)
+        if not model.why_untrained:
+            for note in filter(None, (_note_on_round(run, model, choice), describe_unlearned(model))):
+                errors.print(note, soft_wrap=True)
         chosen = tuple(forms or ())
         if not chosen:
             chosen, note_on_omitted = await asyncio.to_thread(possible_formats, model)
@@ -100,7 +106,7 @@ async def export(
         with progress_bar(step) as progress:
 
             def measure(file: Path) -> str:
-                score = score_file(file, held_out, model.scaling, progress) if held_out else None
+                score = score_file(file, held_out, model.scaling, progress, model.unlearned) if held_out else None
                 measured[file.name] = describe_eight_bits(model, file.stat().st_size, score)
                 return f"`{file.name}` has {markdown_text(measured[file.name])}."
 
