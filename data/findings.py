@@ -34,6 +34,7 @@ class Finding(Frozen):
     # This is true if scores cannot be trusted, as with a leaked label, and false if the problem only weakens the model.
     doubtful: bool = Field(default=True, description="whether it makes the figures of a run doubtful")
     column: str = optional("", "at a site, the input or label of the schema that it concerns, if there is one")
+    codes: tuple[float, ...] = optional((), "at a site, the numbers that seem to stand for a missing value")
 
     def __str__(self) -> str:
         return escaped(f"{self.evidence}; {self.advice}")

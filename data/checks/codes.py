@@ -100,10 +100,10 @@ def find_codes_by_column(survey: Survey) -> Iterator[Finding]:
     for column in columns:
         name = column.name.rpartition("[")[0] if column.is_in_array else column.name
         entry = described[name]
-        if not isinstance(entry, NumberColumn | ContinuousLabel):
+        if not isinstance(entry, NumberColumn | ContinuousLabel) or "codes" in entry.accept:
             # The schema lists the values of categories and classes, so a code among them is intended.
             continue
-        declared = entry.gap_codes if isinstance(entry, NumberColumn) else ()
+        declared = entry.gap_codes
         codes = {code.value for code in frequent_codes if code.column is column}
         codes |= {*_far_codes_in(column, declared, (entry.low, entry.high))}
         if undeclared := sorted(codes.difference(declared)):
@@ -144,12 +144,9 @@ def _code_in_schema(entry: NumberColumn | ContinuousLabel, column: Column, codes
     texts = [*map(_text, codes)]
     evidence = f"{column.name} is {' or '.join(texts)} in {number_of(rows, 'rows')}, far from its other values"
     is_label = isinstance(entry, ContinuousLabel)
-    if is_label:
-        way = "empty these cells"
-    else:
-        way = f'ask the coordinator to add "gap_codes": [{", ".join(texts)}] to this column in schema.json'
+    way = f'ask the coordinator to add "gap_codes": [{", ".join(texts)}] to this column in schema.json'
     found = finding(CODES, evidence, f"if that means a missing value, {way}", doubtful=is_label)
-    return found.model_copy(update={"column": entry.name})
+    return found.model_copy(update={"column": entry.name, "codes": tuple(map(float, texts))})
 
 
 def _numeric_inputs(survey: Survey) -> list[Column]:

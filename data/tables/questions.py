@@ -5,29 +5,45 @@ The texts are fixed, and so quote no cell. ``fedbus.data.questions`` has the evi
 
 from __future__ import annotations
 
+import json
+import re
+from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
 from fedbus.data.wording import quoted
 
-Acceptable = Literal["spellings", "dashes", "none", "NA", "thousands", "minus", "labelled_number", "placeholders"]
+Acceptable = Literal[
+    "spellings", "dashes", "none", "NA", "thousands", "minus", "labelled_number", "placeholders", "codes", "differences"
+]
 """The questions for which a schema can accept the usual reading."""
 Question = Literal[Acceptable, "years", "labels", "dates", "zones", "mixed", "damaged", "header"]
 
 
 class Wording(NamedTuple):
-    """A question's cause, and how a plan and a schema answer it. Each has ``{column}`` for the column's name."""
+    """A question's cause, and how a plan and a schema answer it.
+
+    Each has ``{column}`` for the column's name. An answer can also have its ``{key}`` in a plan, and its ``{codes}``.
+    """
 
     cause: str
     in_plan: str
     in_schema: str
 
-    def answer(self, column: str, *, in_plan: bool) -> str:
+    def answer(self, column: str, codes: Sequence[float] = (), *, in_plan: bool) -> str:
         """Return what the analyst or the site has to do."""
-        return (self.in_plan if in_plan else self.in_schema).format(column=quoted(column))
+        numbers = ", ".join(f"{code:.15g}" for code in codes) or "CODE"
+        template = self.in_plan if in_plan else self.in_schema
+        answer = template.format(column=quoted(column), key=plan_key(column), codes=numbers)
+        return f"{answer} The site's log names the CODE." if "{codes}" in template and not codes else answer
 
     def in_full(self, column: str, sites: str, *, in_plan: bool) -> str:
         """Return the cause at some sites, and the answer."""
         return f"At {sites}, {self.cause.format(column=quoted(column))}. {self.answer(column, in_plan=in_plan)}"
+
+
+def plan_key(column: str) -> str:
+    """Return a column's name as a key of TOML."""
+    return column if re.fullmatch(r"[A-Za-z0-9_-]+", column) else json.dumps(column, ensure_ascii=False)
 
 
 def _of_marks(mark: str, question: str, similar: str, meaning: str) -> Wording:
@@ -75,6 +91,18 @@ WORDINGS: dict[Question, Wording] = {
         "range = [LOW, HIGH] with the valid numbers. The site's log names the code.",
         'If it means a missing value, add "gap_codes": [CODE] to {column} in the schema. Otherwise add '
         '"accept": ["labelled_number"]. The site\'s log names the code.',
+    ),
+    "codes": Wording(
+        "{column} has a number far from its others, which may be a code for a missing value",
+        "If it means a missing value, add under [variables]: {key} = {{ missing = [{codes}] }}. If it is a real value, "
+        'add: {key} = {{ accept = ["codes"] }}.',
+        'If it means a missing value, add "gap_codes": [{codes}] to {column} in the schema. If it is a real value, add '
+        '"accept": ["codes"].',
+    ),
+    "differences": Wording(
+        "{column} differs so much between the sites that they may use other units or codes",
+        'If the sites really differ so, add under [variables]: {key} = {{ accept = ["differences"] }}.',
+        'If the sites really differ so, add "accept": ["differences"] to {column} in the schema.',
     ),
     "years": Wording(
         "{column} has two-digit years, whose century is unclear",

@@ -155,6 +155,7 @@ class ContinuousLabel(Frozen):
     event: str = Field(default="", exclude_if=lambda name: not name)
     levels: tuple[float, ...]
     unit: Unit = ""
+    gap_codes: tuple[float, ...] = Field(default=(), exclude_if=lambda codes: not codes)
     misfits: Misfits = "stop"
     accept: Accept = ()
 

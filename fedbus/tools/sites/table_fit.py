@@ -205,11 +205,11 @@ def _check_scale(column: NumberColumn | ContinuousLabel, values: Floats, min_cou
     # out, so that a few persons cannot cause the refusal.
     numbers = without_outliers(values, min_count, persons)
     # A column called "hospital", "state" or the like has codes, which are expected to differ between sites.
-    if has_other_scale(numbers, column) and not has_region_name(name):
+    if has_other_scale(numbers, column) and not has_region_name(name) and "differences" not in column.accept:
         raise SiteProblemError(
             "other_unit",
             f"{name} has the mean {numbers.mean():.4g} here, and the run expects about {column.low:.4g} to "
             f"{column.high:.4g}, so it seems to have another unit",
-            hint="convert it; if it is right, ask the coordinator to widen its low and high in the schema",
+            hint='convert it; if it is right, ask the coordinator to add "accept": ["differences"] to it in the schema',
             column=name,
         )
