@@ -12,6 +12,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.person_counts import UNKNOWN
+
 Groups = NDArray[np.int64]
 """For each example, the index of the first example of its group."""
 _LARGEST_SHARE = 0.1
@@ -45,6 +47,17 @@ def groups_of(keys: Iterable[Hashable]) -> Groups:
     first: dict[Hashable, int] = {}
     indices = (index if key is None else first.setdefault(key, index) for index, key in enumerate(keys))
     return np.fromiter(indices, np.int64)
+
+
+def groups_of_numbers(numbers: NDArray[Any]) -> Groups:
+    """Return the groups of equal numbers, much faster than `groups_of`."""
+    _, first, inverse = np.unique(numbers, return_index=True, return_inverse=True)
+    return first[inverse].astype(np.int64)
+
+
+def groups_of_persons(indices: NDArray[np.int64]) -> Groups:
+    """Return the groups of `Persons.indices`. An example without an id stays alone."""
+    return np.where(indices == UNKNOWN, np.arange(len(indices)), groups_of_numbers(indices))
 
 
 def equal_examples(values: NDArray[Any]) -> Groups:

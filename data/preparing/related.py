@@ -9,10 +9,19 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.example_groups import Groups, Related, copies_among, equal_examples, groups_of, in_groups_of, sizes_of
+from fedbus.data.example_groups import (
+    Groups,
+    Related,
+    copies_among,
+    equal_examples,
+    groups_of,
+    groups_of_numbers,
+    groups_of_persons,
+    in_groups_of,
+    sizes_of,
+)
 from fedbus.data.examples import Examples
 from fedbus.data.images.image_sources import ImageSource, origin_of
-from fedbus.data.person_counts import UNKNOWN
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.sites.content_keys import image_keys
 from fedbus.data.sites.persons import find_persons
@@ -27,13 +36,13 @@ from fedbus.data.wording import Note, number_of
 def related_examples(
     values: NDArray[Any], columns: Sequence[Column], origin: Origin | None, options: SourceOptions
 ) -> Related:
-    """Return the copies and the persons of encoded examples. `columns` are those of a table's vectors."""
-    return _with_persons(_copies_of(values, columns), [origin], options)
+    """Return the copies and the persons of encoded examples."""
+    return _with_persons(copies_of(values, columns), [origin], options)
 
 
 def related_images(images: Sequence[ImageSource], options: SourceOptions) -> Related:
     """Return the equal files among images, and their persons if a table lists them."""
-    copies = copies_among(groups_of(image_keys(images).tolist()))
+    copies = copies_among(groups_of_numbers(image_keys(images)))
     return _with_persons(copies, [origin_of(images)], options)
 
 
@@ -50,7 +59,7 @@ def without_related(training: Examples, held_out: Examples, options: SourceOptio
     if nothing remains.
     """
     columns = training.table.columns if training.table else ()
-    related = Related(_copies_of(np.concatenate([training.values, held_out.values]), columns))
+    related = Related(copies_of(np.concatenate([training.values, held_out.values]), columns))
     trained = slice(len(training))
     # Each user may number its persons anew.
     if not any(entry.user for entry in training.entries):
@@ -73,11 +82,12 @@ def without_related(training: Examples, held_out: Examples, options: SourceOptio
     return held_out.divided([np.flatnonzero(~is_left_out).tolist()])[0]
 
 
-def _copies_of(values: NDArray[Any], columns: Sequence[Column]) -> Groups:
-    return copies_among(equal_examples(values), _equal_cells(values, columns))
+def copies_of(values: NDArray[Any], columns: Sequence[Column]) -> Groups:
+    """Return the groups of copies among encoded examples. `columns` are those of a table's vectors."""
+    return copies_among(equal_examples(values), equal_cells(values, columns))
 
 
-def _equal_cells(values: NDArray[Any], columns: Sequence[Column]) -> Iterator[Groups]:
+def equal_cells(values: NDArray[Any], columns: Sequence[Column]) -> Iterator[Groups]:
     """Yield the groups of each column. Pixels and tokens depend too much on each other to count as columns."""
     if values.dtype.kind != "f":
         return
@@ -98,18 +108,17 @@ def _find(origins: Sequence[Origin], options: SourceOptions) -> tuple[Groups, st
     if options.split == "within-users" or options.latest or not tables[0].columns:
         return None
     column = options.person_column
-    ids: list[Any]
     if column is None:
         persons = find_persons(tables)
         if persons.indices is None:
             return None
         column = persons.column
-        ids = [None if index == UNKNOWN else index for index in persons.indices.tolist()]
+        of_rows = groups_of_persons(persons.indices)
     else:
-        ids = [cell for table in tables for cell in table.texts(column, "--user")]
+        of_rows = groups_of(cell for table in tables for cell in table.texts(column, "--user"))
     starts = np.cumsum([0, *map(len, tables)])
     rows = np.concatenate([origin.rows + start for origin, start in zip(origins, starts, strict=False)])
-    groups = groups_of(ids[row] for row in rows.tolist())
+    groups = groups_of_numbers(of_rows[rows])
     return (groups, column) if len(np.unique(groups)) >= MIN_USERS else None
 
 

@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 import numpy as np
 
 from fedbus.data.errors import PreparationError
+from fedbus.data.example_groups import Groups, are_equal_by_chance, groups_of_numbers, groups_of_persons
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.person_counts import EACH_ROW, Persons
+from fedbus.data.preparing.related import equal_cells
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
 from fedbus.data.sites.persons import find_persons, header_of_users, table_of_users
-from fedbus.data.sites.split import Rows, divide_texts, shuffled_positions, sides_by_content, sides_by_position
+from fedbus.data.sites.split import (
+    Rows,
+    divide_texts,
+    shuffled_positions,
+    side_keys,
+    sides_by_content,
+    sides_by_position,
+)
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import find_notation
@@ -63,6 +72,21 @@ class SiteSource:
         parts = [part for part in (self.data, self.held_out) if part is not None]
         return find_persons([*map(_with_ids, parts, self.as_read)])
 
+    def id_keys(self, rows: Rows) -> Keys:
+        """Return the keys of the ids of the persons in some rows of `data`."""
+        column = self.persons.column
+        table = _with_ids(self.data, self.as_read[0])
+        ids = table.with_columns({column: table.columns[column]}).at(rows)
+        return text_keys(cell or "" for cell in ids.texts(column, "--user"))
+
+    def equal_cells(self, columns: tuple[str, ...]) -> Iterator[Groups]:
+        """Yield the groups of equal cells in each of these columns, if the examples are rows."""
+        if isinstance(self.data, Examples):
+            yield from equal_cells(self.data.values, self.data.table.columns if self.data.table else ())
+        elif isinstance(self.data, Table):
+            for name in columns:
+                yield groups_of_numbers(self.keys_of(self.data, Split(columns=(name,))))
+
     @cached_property
     def key_columns(self) -> tuple[str, ...]:
         """The columns that make up the content of a table's row."""
@@ -83,6 +107,8 @@ class SiteSource:
             return replace(self.unmapped.divided(split), source=self)
         if not len(self.data):
             raise PreparationError("the data have no examples", hint="add some")
+        if split == Split():
+            split = Split(by_person=True)
         # A new split has no columns yet. Choose those that are hashed once, so that a later column changes no key.
         if isinstance(self.data, Table) and not split.columns:
             split = split.model_copy(update={"columns": self.key_columns})
@@ -120,12 +146,23 @@ class Division:
     split: Split
     keys: Keys
 
+    @cached_property
+    def _side_keys(self) -> Keys:
+        if not self.split.by_person:
+            return self.keys
+        source = self.source
+        cells = (source.unmapped or source).equal_cells(self.split.columns)
+        by_chance = are_equal_by_chance(groups_of_numbers(self.keys), cells)
+        indices = source.persons.indices
+        persons = np.arange(len(self.keys)) if indices is None else groups_of_persons(indices)
+        return side_keys(self.keys, by_chance, persons, source.id_keys)
+
     def rows(self) -> tuple[Rows, Rows]:
         """Return the indices of the training examples and of the held-out ones, both shuffled."""
         if self.source.held_out is None:
             if self.split.by_position:
                 return sides_by_position(self.keys, self.split.first_keys)
-            return sides_by_content(self.keys)
+            return sides_by_content(self._side_keys)
         # The site has separate data for evaluation, so all examples train. Sorting by hash shuffles them.
         if self.split.by_position:
             return shuffled_positions(len(self.keys)), np.empty(0, np.int64)

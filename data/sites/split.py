@@ -1,19 +1,21 @@
 """Decide which examples a site holds out for evaluation.
 
-An example's side follows from its key. So no other example changes sides when one is added, changed or deleted. Earlier
-versions of fedbus chose by position in the file. A model that was trained then keeps that split, or it would be scored
-on its own training examples.
+An example's side follows from its key, or from the id of its person. So the others keep their sides when one is added,
+changed or deleted. Earlier versions of fedbus chose by position in the file. A model that was trained then keeps that
+split, or it would be scored on its own training examples.
 """
 
 from __future__ import annotations
 
 import re
 from collections import defaultdict, deque
+from collections.abc import Callable
 from itertools import compress
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.example_groups import Groups, are_equal_by_chance, groups_of_numbers, in_groups_of, sizes_of
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.options import HELD_OUT_SHARE
 from fedbus.data.preparing.text_windows import hold_out_ends
@@ -36,15 +38,50 @@ def sides_by_content(keys: Keys) -> tuple[Rows, Rows]:
     Very small data may have no held-out example. If chance would hold out all examples, all are for training instead.
     """
     order = np.argsort(keys, kind="stable")
-    is_held_out = _is_held_out(keys[order])
+    is_held_out = are_held_out(keys[order])
     if is_held_out.all():
         return order, order[:0]
     return order[~is_held_out], order[is_held_out]
 
 
-def _is_held_out(keys: Keys) -> NDArray[np.bool]:
+def are_held_out(keys: Keys) -> NDArray[np.bool]:
     """Return which examples are held out. Keys are uniformly distributed, so one in five is a multiple of five."""
     return np.asarray(keys % np.uint64(FIFTH) == 0)
+
+
+def side_keys(keys: Keys, by_chance: NDArray[np.bool], persons: Groups, ids: Callable[[Rows], Keys]) -> Keys:
+    """Return keys that put each person on one side, and that hold out a fifth of the rows that are equal `by_chance`.
+
+    `ids` returns the keys of the ids in some rows.
+    """
+    sides = np.where(by_chance, keys + _occurrences(keys), keys) if by_chance.any() else keys
+    # A person with only copies of one row keeps its key, and so stays with further copies.
+    needs_id = in_groups_of(persons, sides != sides[persons])
+    first_rows = np.unique(persons[needs_id])
+    if not len(first_rows):
+        return sides
+    of_persons = np.zeros(len(keys), np.uint64)
+    np.add.at(of_persons, persons, keys)
+    # Numbers that begin again in each household do not tell persons apart, so the sum of their rows has to.
+    id_keys = ids(first_rows)
+    is_unique = sizes_of(groups_of_numbers(id_keys)) == 1
+    of_persons[first_rows] = np.where(is_unique, id_keys, of_persons[first_rows] + id_keys)
+    return np.where(needs_id, of_persons[persons], sides)
+
+
+def keys_for_halves(keys: Keys) -> Keys:
+    """Return the keys for `halves_by_content`. If few examples make up much of the data, both halves get of each."""
+    if not are_equal_by_chance(groups_of_numbers(keys)).any():
+        return keys
+    return keys + _MIDDLE_KEY * _occurrences(keys)
+
+
+def _occurrences(keys: Keys) -> Keys:
+    """Return how many earlier keys equal each key."""
+    order = np.argsort(keys, kind="stable")
+    earlier = np.empty(len(keys), np.uint64)
+    earlier[order] = np.arange(len(keys)) - np.searchsorted(keys[order], keys[order])
+    return earlier
 
 
 def shuffled_positions(count: int) -> Rows:
@@ -78,7 +115,7 @@ def sides_by_position(keys: Keys, first_keys: tuple[int, ...]) -> tuple[Rows, Ro
             side.append(current)
 
     # Only the rows that were added since then are left in `rows_by_key`.
-    is_held_out = _is_held_out(keys)
+    is_held_out = are_held_out(keys)
     for key, new_rows in sorted(rows_by_key.items()):
         for row in new_rows:
             side_by_content = held_out if is_held_out[row] else training
@@ -116,7 +153,7 @@ def _divide_passages(passages_by_user: dict[str, list[str]]) -> tuple[Texts, Tex
     training: dict[str, str] = {}
     held_out: dict[str, str] = {}
     for user, passages in passages_by_user.items():
-        is_held_out = _is_held_out(text_keys(passages))
+        is_held_out = are_held_out(text_keys(passages))
         training[user] = "".join(compress(passages, ~is_held_out))
         held_out[user] = "".join(compress(passages, is_held_out))
     return training, held_out

@@ -16,6 +16,8 @@ class Split(Frozen):
 
     Attributes:
         by_position: whether the first of these runs began with an earlier version of the site.
+        by_person: whether each person stays on one side, and rows that are equal by chance are divided. A split that
+            was stored without it keeps dividing by rows.
         columns: the columns from which the keys of a table follow. They stay the same if the table gets further ones.
         first_keys: with ``by_position``, the key at each position when this version first read the data.
         trained, held_out: the keys of the encoded examples that these runs have had on each side, in hexadecimal.
@@ -23,6 +25,7 @@ class Split(Frozen):
 
     # If true, the examples keep the sides that their positions gave them. `first_keys` finds them again after edits.
     by_position: bool = False
+    by_person: bool = False
     columns: tuple[str, ...] = ()
     first_keys: tuple[int, ...] = ()
     # Each is an array of 64-bit keys, written as one string.

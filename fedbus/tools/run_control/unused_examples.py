@@ -65,6 +65,8 @@ def _remedy(dataset: Dataset, chosen: PartitionChoice) -> str:
     settings = []
     if chosen.partition == BY_USER and larger.users > chosen.users:
         settings.append(f"`users={larger.users}`")
-    if chosen.users and larger.examples > chosen.examples:
+    # For several owners or a folder, `larger` has only a rough limit.
+    is_exact = chosen.partition == BY_USER or not has_owners
+    if is_exact and chosen.users and larger.examples > chosen.examples:
         settings.append(f"`examples_per_user={larger.examples}`")
     return f"set {' and '.join(settings)}" if settings else "change `users` and `examples_per_user`"

@@ -23,7 +23,7 @@ from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.sites.doubts import doubts_of
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.site_data import read_site_examples
-from fedbus.tools.sites.split_history import choose_split
+from fedbus.tools.sites.split_history import choose_split, keep_split
 from fedbus.tools.views.real_user import RealUserView, doubts_of_users
 from tests.support.builders import ANY_REF
 from tests.unit.tools.sites.test_site_data import SCHEMA, agree, code_run, own_folder, patients, photos, site
@@ -210,8 +210,55 @@ def test_a_changed_file_of_own_code_is_reported() -> None:
     assert doubts_of(site("lyon", ROWS[1:], code="study.py"), run) == ("changed_data",)
 
 
-def test_several_rows_for_each_patient_reach_the_coordinator_as_a_code() -> None:
-    people = patients().assign(ill=np.random.default_rng(0).integers(0, 2, 200), patient=range(200))[:50]
+def visits(count: int, first: int = 0) -> pd.DataFrame:
+    """Return some visits of each of 100 patients, who have an age of their own."""
+    people = patients(count=100).assign(age=20 + np.arange(100) / 2, patient_id=np.arange(100) + 500)
+    return pd.concat([people.assign(chol=people.chol + visit) for visit in range(first, count)])
+
+
+def ages(setup: SiteSetup, run: SiteRun) -> list[set[float]]:
+    """Return the encoded ages on each side."""
+    examples = read_site_examples(replace(setup, min_count=1), run)
+    return [{*part.examples[:, 0].tolist()} for part in (examples.training, examples.held_out)]
+
+
+def test_a_patient_stays_on_one_side_with_further_visits_and_another_id() -> None:
+    agree(lyon := site("lyon", visits(3)))
+    trained, held_out = ages(lyon, run := opened("study"))
+    assert len(trained) + len(held_out) == 100
+    assert 10 < len(held_out) < 30
+    assert ages(site("lyon", visits(5)), opened("other")) == [trained, held_out]
+    renumbered = visits(5).assign(patient_id=lambda rows: rows.patient_id + 1_000)
+    assert ages(site("lyon", renumbered), run) == [trained, held_out]
+
+
+def test_a_stored_split_by_rows_stays_as_it_is() -> None:
+    agree(lyon := site("lyon", visits(3)))
+    keep_split(run := opened("study"), Split(columns=("age", "chol")))
+    trained, held_out = ages(lyon, run)
+    assert trained & held_out
+    assert ages(lyon, run) == [trained, held_out]
+
+
+def test_copies_with_other_remarks_stay_together() -> None:
+    agree(site("lyon", patients()))
+    copies = pd.concat([patients().assign(notes=[f"{note} {copy}" for note in NOTES]) for copy in "abc"])
+    training, *halves = sides(lyon := site("lyon", copies))
+    assert len(training) + len(set.union(*halves)) == 200
+    assert 140 < len(training) < 180
+
+
+def test_a_table_with_few_possible_rows_holds_out_a_fifth_of_each() -> None:
+    rows = pd.DataFrame([(smokes, ward, ill) for smokes in (0, 1) for ward in "AB" for ill in (0, 1)] * 50)
+    agree(lyon := site("lyon", rows.set_axis(["smokes", "ward", "ill"], axis=1)))
+    examples = read_site_examples(lyon, code_run())
+    assert np.bincount(examples.held_out.labels).tolist() == [40, 40]
+    assert [len(side) for side in sides(lyon)] == [4, 4, 4]
+
+
+def test_persons_who_are_only_suspected_reach_the_coordinator_as_a_code() -> None:
+    people = patients().assign(ill=np.random.default_rng(0).integers(0, 2, 200), Akte=range(200))[:50]
+    people = people.rename(columns={"age": "weight"})
     agree(lyon := site("lyon", pd.concat([people.assign(chol=people.chol + visit) for visit in range(4)])))
     assert "persons" in doubts(lyon, opened("study"))
     assert doubts(replace(lyon, keeps_scores=True), opened("quiet")) == ()
