@@ -16,6 +16,8 @@ from fedbus.bus.errors import FedbusError
 Floats = NDArray[np.float64]
 _ROUNDING = 1.001
 """Factor by which a sum may exceed its exact limit, because a client computes with float32."""
+_SCATTER_ROUNDING = 1e-3
+"""Most that rounding can make an eigenvalue of a scatter negative."""
 _SHORTEST, _LONGEST = 1e-3, 1e5
 """Limits of the mean length of features. Those of known encoders are from 1 to 100."""
 
@@ -104,7 +106,7 @@ class ClassSums:
         """Raise ImpossibleSumsError unless up to ``most_examples`` examples can have these sums.
 
         This limits a hostile client. Each example has length 1, so it adds at most 1 to the length of its class's sum
-        and to any value of the Gram matrix.
+        and to the trace of the Gram matrix.
         """
         smallest_count = 1 / WHOLE_WEIGHT if has_weights else 1.0
         if (self.counts < 0).any() or (self.counts % smallest_count).any() or self.examples > most_examples:
@@ -113,8 +115,22 @@ class ClassSums:
             raise ImpossibleSumsError("the sum of a class is longer than its number of examples")
         if not _SHORTEST * self.counts.sum() <= self.length <= _LONGEST * self.examples:
             raise ImpossibleSumsError(f"the mean length of the features is not from {_SHORTEST:g} to {_LONGEST:g}")
-        if self.gram is not None and np.abs(self.gram).max() > _ROUNDING * self.examples:
-            raise ImpossibleSumsError("a value of the Gram matrix is larger than the number of examples")
+        if self.gram is not None:
+            self._check_gram(self.gram)
+
+    def _check_gram(self, gram: Floats) -> None:
+        """Raise ImpossibleSumsError unless the Gram matrix fits the sums. Another one could ruin the head."""
+        if gram.trace() > _ROUNDING * self.examples:
+            raise ImpossibleSumsError("the trace of the Gram matrix is larger than the number of examples")
+        has_examples = self.counts > 0
+        sums = self.by_class[has_examples]
+        scatter = gram - sums.T @ (sums / self.counts[has_examples, None])
+        scatter[np.diag_indices_from(scatter)] += _SCATTER_ROUNDING
+        try:
+            # No bit of the result reaches the model, so the fast LAPACK serves.
+            np.linalg.cholesky(scatter)
+        except np.linalg.LinAlgError:
+            raise ImpossibleSumsError("the Gram matrix does not belong to the sums of the classes") from None
 
     def __add__(self, other: ClassSums) -> ClassSums:
         """Return the sums of the examples of both. They have a Gram matrix if both have one."""

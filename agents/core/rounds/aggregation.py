@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
 from itertools import islice
@@ -15,7 +16,7 @@ from typing import Any
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.attacks.forging import under_attack
-from fedbus.agents.core.rounds.defences import rejects_outliers
+from fedbus.agents.core.rounds.defences import outlier_rule, rejects_outliers
 from fedbus.agents.core.rounds.integer_sum import IntegerSum
 from fedbus.agents.core.rounds.kinds import learning_of
 from fedbus.agents.core.rounds.round_states import round_state
@@ -28,6 +29,7 @@ from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
+    RoundClosed,
     RoundFailed,
     RoundPlanned,
     RunStarted,
@@ -65,6 +67,7 @@ class RoundAggregation:
 
     def __init__(self, started: RunStarted, number: int, joined: Mapping[str, UserJoined] | None = None) -> None:
         self.state = round_state(started, number, rejects_outliers=rejects_outliers(started.config))
+        self.state.outlier_rule = outlier_rule(started.config)
         self._joined = {} if joined is None else joined
         self._started = started
         self.config = started.config
@@ -297,7 +300,7 @@ class RoundAggregation:
         try:
             strategy = create_strategy(self.config.strategy, self.config.strategy_settings)
             strategy = averaging_statistics(strategy, self._started.batch_norms)
-            return under_attack(strategy, self._started, self.state.round)
+            return under_attack(strategy, self._started, self.state.round, self.state.outliers_by)
         except FedbusError as error:
             return error
 
@@ -326,6 +329,8 @@ class RunAggregation:
         self._router = RoundRouter(started.config)
         self._dropped: set[int] = set()
         self._joined: dict[str, UserJoined] = {}
+        self._usual_norm = 0.0
+        """That of the newest ``round.closed``."""
 
     def round(self, number: int) -> RoundAggregation:
         """Return a round. Before its first event, it is empty."""
@@ -341,6 +346,12 @@ class RunAggregation:
         data = stored.event.data
         if isinstance(data, UserJoined) and data.problem is None:
             self._joined[data.user] = data
+        elif isinstance(data, RoundClosed):
+            self._usual_norm = data.usual_norm
+        elif isinstance(data, RoundPlanned) and self._usual_norm and data.round not in self._dropped:
+            state = self.round(data.round).state
+            if state.outlier_rule and state.planned is None:
+                state.outlier_rule = replace(state.outlier_rule, earlier=self._usual_norm)
         for number, event in self._router.deliveries(stored):
             if number not in self._dropped:
                 yield self.round(number), event

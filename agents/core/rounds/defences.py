@@ -1,14 +1,20 @@
 """Decide from a run's settings whether it defends itself against harmful updates.
 
-A run whose settings choose no defence gets a coarse one: its rounds leave out *outliers*, which are updates with an
-absurdly large norm.
+A run whose settings choose no defence leaves out *outliers*, by two rules. That of ``outliers.py`` is strict, and needs
+several updates of which few are hostile. ``limits.outliers_among`` finds only absurd norms, but in up to half a round.
 """
 
 from __future__ import annotations
 
+from fedbus.agents.core.rounds.outliers import OUTLIER_FACTOR, OutlierRule
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.strategies.accumulators import StoringStrategy
 from fedbus.agents.core.strategies.registry import built_in
+
+_FEWEST_SIMILAR = 5
+"""Fewest updates that show what is usual, if all users train in the same way on similar data."""
+_FEWEST_UNKNOWN = 10
+"""The same for sites and own code. A few honest ones can differ by any factor."""
 
 
 def is_defended(config: RunConfig) -> bool:
@@ -28,7 +34,37 @@ def rejects_outliers(config: RunConfig) -> bool:
 
     This guards against a broken client among many similar ones. It needs updates that are weights of a known scale.
     """
-    if not config.population.has_similar_updates or config.learning.has_own_training or config.sends_sums:
+    if not _has_similar_updates(config) or config.sends_sums or is_defended(config):
         return False
-    # An experiment with an attack measures only the defences that its operator chose.
-    return config.attack is None and not is_defended(config)
+    # An experiment can switch off ``outlier_factor``, to measure an attack without any defence.
+    return config.attack is None or bool(config.outlier_factor)
+
+
+def default_outlier_factor(config: RunConfig) -> float | None:
+    """Return the ``outlier_factor`` of a new run, or None if its rounds cannot have that rule."""
+    # Visitors have stricter limits of their own, and masks hide all norms.
+    if config.sends_sums or config.population.keeps_coming or config.protection:
+        return None
+    return OUTLIER_FACTOR if config.round_updates >= _fewest_updates(config) else None
+
+
+def outlier_rule(config: RunConfig) -> OutlierRule | None:
+    """Return the strict rule for a run's first round, or None if the run has none."""
+    if not config.outlier_factor or config.sends_sums or is_defended(config):
+        return None
+    training = config.training
+    return OutlierRule(
+        factor=config.outlier_factor,
+        fewest=_fewest_updates(config),
+        decay=training.learning_rate_decay,
+        counts_trained=bool(training.time_limit_s or training.stragglers),
+        earlier=config.earlier_norm or 0.0,
+    )
+
+
+def _has_similar_updates(config: RunConfig) -> bool:
+    return config.population.has_similar_updates and not config.learning.has_own_training
+
+
+def _fewest_updates(config: RunConfig) -> int:
+    return _FEWEST_SIMILAR if _has_similar_updates(config) else _FEWEST_UNKNOWN

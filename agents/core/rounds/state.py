@@ -15,13 +15,14 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
 
 from fedbus.agents.core.learning.limits import outliers_among
 from fedbus.agents.core.rounds.helper_replies import HelperReplies
+from fedbus.agents.core.rounds.outliers import FOR_EACH_HOSTILE, OutlierRule, UpdateSize
 from fedbus.agents.core.rounds.rejections import Rejections
 from fedbus.agents.core.rounds.round_timer import RoundTimer
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
@@ -73,6 +74,8 @@ class RoundState:
         equal_weights: whether every update has the weight 1.
         helper_replies: the helpers' checks and sums so far; None unless the run is protected.
         rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
+        outlier_rule: a stricter rule for outliers, if the run has one.
+        excuses_impossible: whether the round can close without a few updates whose values are impossible.
         waits_for_all: whether the round has no deadline, because nobody can stand in for its users. The gateway
             abandons the tasks of absent ones.
         tasks: users who were assigned a task.
@@ -105,6 +108,8 @@ class RoundState:
     equal_weights: bool = False
     helper_replies: HelperReplies | None = None
     rejects_outliers: bool = False
+    outlier_rule: OutlierRule | None = None
+    excuses_impossible: bool = True
     waits_for_all: bool = False
     while_labelling: bool = False
     dropped: set[str] = field(default_factory=set)
@@ -258,6 +263,8 @@ class RoundState:
     def _reject_outliers(self, sequences: set[int]) -> None:
         for update in [pending.update for pending in self.counted.values() if pending.sequence in sequences]:
             reason = f"its L2 norm of {update.norm or 0:,.0f} is absurdly far above the others of its round"
+            if self.closed and self.closed.usual_norm:
+                reason = f"its L2 norm of {update.norm or 0:.3g} is far above the others of its round"
             self._leave_out(update.user, "norm", f"{reason} (--max-update-norm sets another limit)")
 
     def _leave_out(self, user: str, code: RejectionCode, reason: str) -> None:
@@ -309,7 +316,7 @@ class RoundState:
             return self._fail(counted)
         # If every user is counted or excluded, waiting cannot bring another update.
         if counted + len(self.excluded) >= self.planned.users:
-            return self._close("all") if counted >= quorum else self._fail(counted)
+            return self._close("all") if counted and counted + self._excused >= quorum else self._fail(counted)
         if self.waits_for_all:
             return None
         latest = self._latest_time(now)
@@ -320,6 +327,13 @@ class RoundState:
         if counted >= quorum:
             return self._close("deadline")
         return self._extended(now) or self._fail(counted, is_late=True)
+
+    @property
+    def _excused(self) -> int:
+        """The updates with impossible values that count towards the quorum. Otherwise one client could fail the run."""
+        assert self.planned is not None
+        impossible = sum(rejection.code == "magnitude" for rejection in self.rejections.by_sequence.values())
+        return min(impossible, self.planned.users // FOR_EACH_HOSTILE) if self.excuses_impossible else 0
 
     def _latest_time(self, now: datetime) -> datetime:
         """Return the later of the local and the broker's time. A clock that is behind must not keep the round open."""
@@ -364,11 +378,10 @@ class RoundState:
         send one to fail a round that needs all updates.
         """
         assert self.planned is not None
-        norms_and_examples = {
-            pending.sequence: (pending.update.norm or 0, pending.update.metrics.examples)
-            for pending in self.counted.values()
-        }
-        outliers = outliers_among(norms_and_examples)[:MAX_OUTLIERS] if self.rejects_outliers else ()
+        norms = {user: pending.update.norm or 0.0 for user, pending in self.counted.items()}
+        outliers = tuple(sorted(self.counted[user].sequence for user in self.outliers_by(norms)))[:MAX_OUTLIERS]
+        rule = self.outlier_rule
+        usual_norm = rule.earlier_after(self._sizes(rule, norms).values(), self.planned.learning_rate) if rule else 0.0
         return RoundClosed(
             run=self.run,
             round=self.round,
@@ -378,7 +391,28 @@ class RoundState:
             rejected=len(self.excluded) + len(outliers),
             through=self.last_sequence if through is None else through,
             outliers=outliers,
+            usual_norm=usual_norm,
         )
+
+    def outliers_by(self, norms: Mapping[str, float]) -> set[str]:
+        """Return the users whose updates the round leaves out, if those that count have these L2 norms."""
+        assert self.planned is not None
+        outliers: set[str] = set()
+        if self.rejects_outliers:
+            sizes = {user: (norm, self.counted[user].update.metrics.examples) for user, norm in norms.items()}
+            outliers.update(outliers_among(sizes))
+        if rule := self.outlier_rule:
+            outliers.update(rule.outliers(self._sizes(rule, norms), self.planned.learning_rate))
+        return outliers
+
+    def _sizes(self, rule: OutlierRule, norms: Mapping[str, float]) -> dict[str, UpdateSize]:
+        """Return the size of each user's update, as if it was trained with this round's learning rate."""
+        sizes = {}
+        for user, norm in norms.items():
+            update = self.counted[user].update
+            examples = update.metrics.trained_images if rule.counts_trained else update.metrics.examples
+            sizes[user] = UpdateSize(norm * rule.decay ** (self.round - update.round), examples)
+        return sizes
 
     def _fail(self, counted: int, *, needed: int | None = None, is_late: bool = False) -> RoundFailed:
         """Return the event for the failed round. ``needed`` replaces the quorum; ``is_late`` blames the deadline.

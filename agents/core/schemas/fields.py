@@ -70,6 +70,7 @@ STRATEGY_SETTINGS = field(lambda run: run.strategy_settings)
 MAX_UPDATE_NORM = field(lambda run: run.max_update_norm)
 NORM_ACTION: SettingField[NormAction] = field(lambda run: run.over_norm)
 CLIP_TO_MEDIAN = field(lambda run: run.clip_to_median)
+OUTLIER_FACTOR = field(lambda run: run.outlier_factor)
 
 QUORUM = field(lambda run: run.quorum)
 QUORUM_FRACTION = field(lambda run: run.quorum.fraction)

@@ -40,6 +40,7 @@ from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, si
 _FEDERATED_SETTINGS: dict[str, Any] = {
     **dict.fromkeys(("fraction", "quorum", "asynchronous", "strategy", "strategy_settings", "equal_weights"), True),
     **dict.fromkeys(("max_update_norm", "over_norm", "clip_to_median", "attack", "protection"), True),
+    **dict.fromkeys(("outlier_factor", "earlier_norm"), True),
     "training": {"proximal", "personal", "ditto", "encoding", "time_limit_s", "stragglers"},
 }
 """Settings that only federated training has, in the form of pydantic's ``exclude``. A baseline has their defaults."""

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.events import RoundClosed, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import DataAtSitesError
 from fedbus.agents.core.schemas.run_kinds import has_class_sums
@@ -33,6 +33,7 @@ from fedbus.tools.run_control.data_defaults import PARTITION_PATHS
 from fedbus.tools.run_control.lineage import withdrawn_sites_in
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
+from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.run_control.run_models import RoundChoice, find_models
 from fedbus.tools.run_control.run_sources import DataForModel, RunObjects, objects_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
@@ -118,10 +119,23 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
     else:
         run = await _with_same_data(bus, started, model, changes)
 
+    if run.config.outlier_factor:
+        earlier_norm = await _usual_norm_after(bus, started, number)
+        run = replace(run, config=run.config.model_copy(update={"earlier_norm": earlier_norm}))
+
     warning = run_models.warning(number) if choice is None else ""
     notes += what_begins_anew(earlier, run.config)
     notes += map(withdrawal_warning, sorted(await withdrawn_sites_in(bus, started, number)))
     return Successor(started.run, number, run_models.scores.get(number), warning, run, tuple(notes))
+
+
+async def _usual_norm_after(bus: EventBus, started: RunStarted, number: int) -> float | None:
+    """Return the usual norm of updates up to a round. Without it, a user with a rare class would be an outlier."""
+    for item in await events_so_far(bus, started.run, RoundClosed):
+        closed = item.event.data
+        if isinstance(closed, RoundClosed) and closed.round == number:
+            return closed.usual_norm or None
+    return started.config.earlier_norm
 
 
 def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft) -> RoundChoice:

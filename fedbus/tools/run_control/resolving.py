@@ -13,11 +13,12 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import default_augmentation
+from fedbus.agents.core.rounds.defences import default_outlier_factor
 from fedbus.agents.core.rounds.kinds import learning_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
-from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, default_decay
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.agents.core.schemas.written_settings import describe_settings_error
 from fedbus.agents.runtime.bundled_files import artifacts_folder, is_sample
@@ -124,7 +125,9 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
     # edges, or with real users.
     has_other_data = objects is not None or files.edges or config.population.keeps_examples
     config = with_defaults(config, sample=not has_other_data and is_sample(files.users))
-    config = learning_of(config).with_defaults(config)
+    config = learning_of(config).with_defaults(_with_default_decay(config))
+    if config.outlier_factor is None:
+        config = config.model_copy(update={"outlier_factor": default_outlier_factor(config)})
     if config.has_class_sums:
         note = "class sums take no training steps, so no setting of training applies" if has_training_settings else ""
     config = config.model_copy(update={"labelling": with_absolute_model(config.labelling, folder)})
@@ -180,6 +183,19 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
             hint="omit the augmentations, or train on misclassified images (`training.train_on=misclassified`)",
         )
     return config.model_copy(update={"training": training.model_copy(update=steps._asdict())})
+
+
+def _with_default_decay(config: RunConfig) -> RunConfig:
+    """Return the config with the decay of the learning rate that suits its rounds, unless it has a chosen one."""
+    if config.sends_sums or "learning_rate_decay" in config.training.model_fields_set:
+        return config
+    # A late visitor counts as much as an early one.
+    return with_decay(config, 1.0 if config.population.keeps_coming else default_decay(config.rounds))
+
+
+def with_decay(config: RunConfig, decay: float) -> RunConfig:
+    """Return the config with this decay of the learning rate."""
+    return config.model_copy(update={"training": config.training.model_copy(update={"learning_rate_decay": decay})})
 
 
 def with_absolute_model(spec: LabellingSpec, folder: Path) -> LabellingSpec:

@@ -39,16 +39,19 @@ def train_and_sum(learner: SimulatedLearner, tasks: Sequence[TaskAssigned], shar
     total = FixedPointSum(size)
     updates: list[TrainedUpdate] = []
     last_summed = None
+    sure = shared.sure_norms()
     trained = learner.train(tasks, shared)
     # The updates are added in groups, which limits how many are in memory at a time.
     group_size = max(1, MAX_BATCHED_PARAMETERS // size)
     while group := list(islice(trained, group_size)):
+        for update in group:
+            sure.note(update.norm or 0.0)
+        limit = sure.limit
         sure_to_count = []
         for update in group:
             norm = update.norm or 0.0
-            # A failed task has no metrics. No round drops a norm up to ``OUTLIER_NORM`` as an outlier, but the run can
-            # have a lower limit of its own.
-            if update.metrics and norm <= OUTLIER_NORM and not norm_problem(norm, config):
+            # A failed task has no metrics.
+            if update.metrics and norm <= limit and not norm_problem(norm, config):
                 weight = 1 if config.equal_weights else update.metrics.examples
                 sure_to_count.append((update.data, norm, weight))
                 update = replace(update, data=b"", summed_bytes=len(update.data))

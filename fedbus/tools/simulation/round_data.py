@@ -19,6 +19,7 @@ from fedbus.agents.core.learning.score_sums import PooledSums
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.privacy.client_uploads import RoundUploads, uploads_for
+from fedbus.agents.core.rounds.outliers import SureNorms
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.agents.core.schemas.results import UpdateMetrics
@@ -48,6 +49,7 @@ class RoundInputs:
         masks_from: the run's seed, if the updates of a protected run get masks.
         predicts: whether the users' examples are predicted before the training.
         summing: the run's config if a worker process may add up its updates and return only their sum, or else None.
+        sure_norms: creates the test of which updates are no outliers, and so may be added up.
     """
 
     spec: TaskSpec
@@ -59,6 +61,7 @@ class RoundInputs:
     masks_from: int | None = None
     predicts: bool = True
     summing: RunConfig | None = None
+    sure_norms: Callable[[], SureNorms] = SureNorms
 
     @cached_property
     def base(self) -> Vector:

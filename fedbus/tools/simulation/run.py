@@ -24,6 +24,7 @@ import numpy as np
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.learning.limits import OUTLIER_NORM
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
+from fedbus.agents.core.rounds.outliers import SureNorms
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.rounds.submissions import PendingUpdate
@@ -143,6 +144,9 @@ class SimulatedRun(Driver):
         """The size of these updates."""
         self._submitted = 0
         """The number of updates since the last ones were added, including those that a worker has summed."""
+        self._sure = SureNorms()
+        self._held: dict[int, bytes] = {}
+        """The few updates that may be outliers, and so wait for the end of their round, by sequence."""
         self._summed: list[PendingUpdate] = []
         """The updates whose partial sum is still to come."""
         initial_states = [user.state for user in dataset.users if user.state is not None]
@@ -204,6 +208,7 @@ class SimulatedRun(Driver):
         self._fold_log(self._aggregator.fold)
         # A crash loses the sums of the open rounds, so their updates have to be added again.
         self._updates = {}
+        self._held = {}
         for aggregation in self._aggregator.rounds.values():
             if not aggregation.is_over:
                 for pending in aggregation.state.counted.values():
@@ -288,6 +293,8 @@ class SimulatedRun(Driver):
         states = self._states.begin(tasks, self._dispatcher.states.all())
         base = self._objects.read(planned.base_model)
         predicts = self._started.simulated is None or self._started.simulated.has_predictions
+        sure_norms = partial(SureNorms, aggregation.state.outlier_rule, planned.tasks, planned.learning_rate)
+        self._sure = sure_norms()
         shared = RoundInputs(
             spec,
             base,
@@ -298,6 +305,7 @@ class SimulatedRun(Driver):
             masks_from=config.seed if self._keeps_updates else None,
             predicts=predicts,
             summing=config if workers_may_sum else None,
+            sure_norms=sure_norms,
         )
         self._arrivals.begin(tasks, shared, self._executor)
 
@@ -337,6 +345,7 @@ class SimulatedRun(Driver):
         )
         if self._keeps_updates:
             self._objects.contents[trained.sha256] = trained.data
+        self._sure.note(norm)
         if not norm <= OUTLIER_NORM:
             # The end of the round may leave out an update with such a norm, or with NaN. It could not be subtracted
             # once its bytes are dropped, so from now on all updates wait for the end of their round.
@@ -399,9 +408,17 @@ class SimulatedRun(Driver):
         """
         closed = aggregation.state.closed
         updates = self._updates
-        if self._adds_early:
+        if closed is not None and self._held:
+            updates |= self._held
+            self._held = {}
+            new = aggregation.wanted()
+            self._updates = {}
+            self._submitted = 0
+        elif self._adds_early:
             # Look only at the new updates. ``aggregation.wanted`` would go through all of the round each time.
             new = [pending for pending in aggregation.newest(self._submitted) if pending.sequence in updates]
+            if closed is None:
+                new = self._hold_possible_outliers(new)
             self._updates = {}
             self._submitted = 0
         elif closed is not None:
@@ -412,6 +429,14 @@ class SimulatedRun(Driver):
             return
         self._waiting_bytes = sum(map(len, self._updates.values()))
         await self.add_batch(aggregation, [(pending, updates[pending.sequence]) for pending in new])
+
+    def _hold_possible_outliers(self, new: Sequence[PendingUpdate]) -> list[PendingUpdate]:
+        """Keep back the waiting updates that the round may still leave out, and return the others."""
+        limit = self._sure.limit
+        for pending in new:
+            if (pending.update.norm or 0.0) > limit:
+                self._held[pending.sequence] = self._updates[pending.sequence]
+        return [pending for pending in new if pending.sequence not in self._held]
 
     async def publish(self, data: Payload, cause: Event | None) -> None:
         """Publish a decision. The scores of earlier models come before the end of a round."""

@@ -11,7 +11,7 @@ contain no code for attacks, and the gateway's checks never see a forged update.
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 import numpy as np
 from numpy.typing import NDArray
@@ -34,14 +34,18 @@ from fedbus.agents.core.strategies.strategy import (
 )
 from fedbus.bus.errors import FedbusError
 
+FindOutliers = Callable[[Mapping[str, float]], Collection[str]]
+"""Returns the users whom the round would leave out, if their updates had these L2 norms."""
 
-def under_attack(strategy: AnyStrategy, started: RunStarted, number: int) -> AnyStrategy:
+
+def under_attack(strategy: AnyStrategy, started: RunStarted, number: int, outliers_by: FindOutliers) -> AnyStrategy:
     """Return the strategy for round ``number``, wrapped if the run's attack forges updates, and else unchanged."""
     attack = started.config.attack
     if attack is None or not attack.changes_updates:
         return strategy
     # The number seeds the forgeries. A fork counts on from its origin, and so repeats its attack.
-    return AttackedStrategy(strategy=strategy, started=started, number=round_since_origin(started, number))
+    number = round_since_origin(started, number)
+    return AttackedStrategy(strategy=strategy, started=started, number=number, outliers_by=outliers_by)
 
 
 class ForgedUpdates:
@@ -118,7 +122,8 @@ class ForgedUpdates:
                 updates[:, where] = values
                 squares += np.square(values, dtype=np.float64).sum(axis=1)
             norms = np.sqrt(squares)
-            counted = list(range(len(users)))
+            outliers = self._attacked.outliers_by(dict(zip(users, norms.tolist(), strict=True)))
+            counted = [index for index, user in enumerate(users) if user not in outliers]
             if config.over_norm == "refuse" and config.max_update_norm is not None:
                 # The gateway has already rejected honest updates above this limit. Do the same with the forged ones.
                 is_honest = np.array([user not in hostile for user in users])
@@ -136,6 +141,7 @@ class AttackedStrategy(Strategy[ForgedUpdates]):
     strategy: InstanceOf[Strategy]  # type: ignore[type-arg]
     started: RunStarted
     number: int
+    outliers_by: FindOutliers
 
     @property
     def VECTORS(self) -> tuple[str, ...]:  # type: ignore[override]

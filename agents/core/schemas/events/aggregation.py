@@ -56,7 +56,10 @@ class RoundClosed(RoundPayload):
     )
     through: int = Field(ge=1, description="stream sequence of the last event that counts")
     outliers: Annotated[tuple[int, ...], Field(max_length=MAX_OUTLIERS)] = optional(
-        (), "stream sequences of the updates that are rejected because they are absurdly larger than the others"
+        (), "stream sequences of the updates that are rejected because they are far larger than the others"
+    )
+    usual_norm: float = optional(
+        0.0, "largest usual L2 norm of the rounds so far, divided by its learning rate; smaller updates stay", ge=0
     )
 
 

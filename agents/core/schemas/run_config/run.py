@@ -263,6 +263,21 @@ class RunConfig(Frozen):
         group="Sites",
         why_no_form=_NEEDS_FILES,
     )
+    outlier_factor: float | None = setting(
+        None,
+        "A round leaves out updates whose L2 norm exceeds this multiple of its usual norm. 0: never.",
+        ge=0,
+        default_text="2.5, in rounds of at least 5 updates, or 10 at sites and with own code",
+        group="Aggregation",
+        why_no_option="`max_update_norm` and `clip_to_median` replace this limit",
+    )
+    earlier_norm: float | None = setting(
+        None,
+        "The largest usual norm of the run that this one continues, divided by its learning rate.",
+        gt=0,
+        group="Aggregation",
+        why_no_option="the earlier run determines it",
+    )
 
     _switch_protection = field_validator("protection", mode="before")(switched)
 

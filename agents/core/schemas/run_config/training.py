@@ -16,7 +16,22 @@ DEFAULT_BATCH_SIZE = 10
 LEARNING_RATE = 0.05
 """A default that suits image classification."""
 LEARNING_RATE_DECAY = 0.85
-"""Default factor by which the learning rate shrinks after each round."""
+"""Default factor by which the learning rate shrinks after each round of a short run."""
+SHORT_RUN = 10
+"""Most rounds of a short run."""
+_LAST_RATE = 0.5
+"""The learning rate in the last round of a longer run, as a share of the first."""
+
+
+def default_decay(rounds: int) -> float:
+    """Return the factor by which the learning rate shrinks after each round, in a run of so many rounds.
+
+    With that of a short run, nothing would be learned after about 25 rounds.
+    """
+    if rounds <= SHORT_RUN:
+        return LEARNING_RATE_DECAY
+    # People read this number among the run's settings.
+    return round(float(_LAST_RATE ** (1 / (rounds - 1))), 6)
 
 
 class AugmentationSpec(Frozen):
@@ -158,7 +173,13 @@ class TrainingSpec(LocalMethods):
         always_stored=True,
     )
     learning_rate_decay: float = setting(
-        LEARNING_RATE_DECAY, "Multiply the learning rate by this after every round.", gt=0, le=1, always_stored=True
+        LEARNING_RATE_DECAY,
+        "Multiply the learning rate by this after every round.",
+        gt=0,
+        le=1,
+        default_text=f"{LEARNING_RATE_DECAY} for up to {SHORT_RUN} rounds; a longer run halves its rate by its last "
+        "round; 1 with visitors",
+        always_stored=True,
     )
     augmentation: AugmentationSpec = setting(
         ...,

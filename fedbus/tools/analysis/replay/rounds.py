@@ -90,7 +90,8 @@ class AggregatorReplay:
                 # Some later versions also filtered runs with sites or custom code, so outliers are valid there too.
                 config = self.run.started.config
                 was_filtered = state.rejects_outliers or bool(config.sites or config.learning.has_own_training)
-                state.rejects_outliers = was_filtered and bool(data.outliers)
+                if not config.outlier_factor:
+                    state.rejects_outliers = was_filtered and bool(data.outliers)
                 expected = state.decide(self._driver.time)
             case RoundFailed(code="went_back"):
                 # The operator has returned to an earlier model. That is no decision of the aggregator.
@@ -106,6 +107,8 @@ class AggregatorReplay:
                 # What remains is an extended deadline, or a failure for lack of updates, which has no code.
                 # Clients' reports of progress are not recorded, so trust an extension that says that there were some.
                 aggregation.state.timer.has_progress = isinstance(data, RoundExtended) and data.progress
+                # Earlier versions failed a round for one update with impossible values.
+                aggregation.state.excuses_impossible = not isinstance(data, RoundFailed)
                 # A failure's reason is compared only up to its first semicolon, because that part contains the numbers.
                 # Other versions of fedbus word the rest differently.
                 decided = aggregation.decide(self._driver.time)
@@ -122,6 +125,7 @@ class AggregatorReplay:
         if aggregation.state.open and aggregation.state.last_sequence <= closed.through:
             return aggregation.state
         state = RoundAggregation(self.run.started, closed.round).state
+        state.outlier_rule = aggregation.state.outlier_rule
         is_asynchronous = self.run.started.config.asynchronous is not None
         for stored in self._events.get(aggregation, ()):
             # In an asynchronous run, ``through`` limits only the updates, so later events such as ``round.planned``

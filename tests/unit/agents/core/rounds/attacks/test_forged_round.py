@@ -99,7 +99,7 @@ def test_a_round_without_a_usable_update_fails_with_the_reason(
 ) -> None:
     run = config().model_copy(update={"attack": AttackSpec.model_validate(attack), **settings})
     started = run_started(run).model_copy(update={"attackers": ("u0",)})
-    strategy = under_attack(create_strategy("fedavg", {}), started, 1)
+    strategy = under_attack(create_strategy("fedavg", {}), started, 1, lambda _: ())
     updates = strategy.new_accumulator(1)
     updates.add("u0", [(slice(0, 1), np.float32([1000]))], 100)
     step = Step(1, np.zeros(1, np.float32), None, np.zeros(1, np.float32), {})
