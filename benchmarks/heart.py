@@ -41,6 +41,8 @@ SETTINGS = {
     "defaults": (20, ""),
 }
 """Rounds, and the optimizer of a logistic regression. docs/measurements/reproductions.md explains the choices."""
+DECAY = 0.85
+"""The decay of the learning rate, with which the settings were chosen."""
 MODEL = "import fedbus, torch\ndef model(): return fedbus.Model(torch.nn.Linear({0}, 1), fedbus.Vectors({0}))\n"
 BUILD = "artifacts build --data schema.json --model model.py:model --train full -o logistic"
 HUB = "10.77.0.1"
@@ -134,7 +136,8 @@ async def last_round(
     http: httpx2.AsyncClient, run: str, rounds: int, options: str
 ) -> tuple[ModelEvaluated, list[UserEvaluated]]:
     """Carry out a run, and return the pooled scores of its last round, and those of each site."""
-    await fedbus(f"run start --name {run} --like schema.json --rounds {rounds} --start-round {options}")
+    options += f" --rounds {rounds} --learning-rate-decay {DECAY}"
+    await fedbus(f"run start --name {run} --like schema.json --start-round {options}")
     answers = []
     async with http.stream("GET", f"/runs/{run}/events") as feed:
         async for line in feed.raise_for_status().aiter_lines():

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from fedbus.agents.core.rounds.protected_settings import with_same_noise
+from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.rounds.user_states import UserStates
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
@@ -23,7 +24,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.results import ForkedFrom
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig, default_decay
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.run_kinds import has_class_sums
 from fedbus.agents.core.schemas.setting_tables import Settings
@@ -34,7 +35,7 @@ from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.run_control.from_run import Successor, check_on_server, successor_with, with_sites_of
 from fedbus.tools.run_control.parsing import RunFileError, parse_draft
-from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.resolving import PreparedRun, with_decay
 from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.run_control.run_models import RoundChoice
 from fedbus.tools.run_control.run_sources import RunObjects
@@ -93,7 +94,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
     # Among other things, this refuses changes that would move the run to sites.
     draft_with_sites = await with_sites_of(bus, started, draft)
     successor = await successor_with(bus, started, choice, draft_with_sites)
-    config = _config_of_fork(successor, draft)
+    config = _with_rules_of(started, _config_of_fork(successor, draft), draft, successor.round)
 
     sources = successor.prepared.sources
     assert isinstance(sources, RunObjects)
@@ -141,6 +142,23 @@ def _config_of_fork(successor: Successor, changes: Draft) -> RunConfig:
         # budget.
         config = with_same_noise(config, changes)
     return config.model_copy(update={"rounds": config.rounds - number})
+
+
+def _with_rules_of(started: RunStarted, config: RunConfig, changes: Draft, number: int) -> RunConfig:
+    """Return the config of a fork after round ``number``, with the original's decay and limit for outliers.
+
+    A fork that goes beyond the original's last round gets the default decay of all rounds together.
+    """
+    if fields.OUTLIER_FACTOR not in changes:
+        config = config.model_copy(update={"outlier_factor": started.config.outlier_factor})
+    if fields.LEARNING_RATE_DECAY in changes:
+        return config
+    decay = started.config.training.learning_rate_decay
+    original_rounds = round_since_origin(started, started.config.rounds)
+    all_rounds = round_since_origin(started, number + config.rounds)
+    if all_rounds > original_rounds and decay == default_decay(original_rounds):
+        decay = default_decay(all_rounds)
+    return with_decay(config, decay)
 
 
 async def _origin(bus: EventBus, started: RunStarted, number: int, config: RunConfig) -> ForkedFrom:

@@ -8,7 +8,7 @@ from typing import Any
 from fedbus.agents.core.rounds.protected_settings import with_changed_protection
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import RunConfig, default_decay
 from fedbus.agents.core.schemas.setting_tables import Settings
 
 
@@ -24,6 +24,8 @@ def merge_settings(earlier: RunConfig, changes: Draft) -> Draft:
         kept = kept.without(fields.TRAIN_ON, fields.AUGMENTED_COPIES, fields.BATCH_SIZE)
     if fields.STRATEGY in changes and changes.get(fields.STRATEGY) != earlier.strategy:
         kept = kept.without(fields.STRATEGY_SETTINGS)
+    if fields.ROUNDS in changes and earlier.training.learning_rate_decay == default_decay(earlier.rounds):
+        kept = kept.without(fields.LEARNING_RATE_DECAY)
     if fields.SOURCES in changes:
         # The default depends on the data: only in the bundled sample, some labels are replaced by wrong ones.
         kept = kept.without(fields.LABEL_NOISE)

@@ -34,8 +34,6 @@ from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
 
-DEFAULTS = (fields.ROUNDS.to(NO_LAST_ROUND), fields.LEARNING_RATE_DECAY.to(1.0))
-"""The run has no end, and its learning rate does not decay, so that a late visitor counts as much as an early one."""
 CLIPPING = (fields.CLIP_TO_MEDIAN.to(1.0), fields.MAX_UPDATE_NORM.to(0.5), fields.NORM_ACTION.to("clip"))
 """Defaults that limit hostile updates in a run without class sums or secure aggregation.
 
@@ -143,7 +141,7 @@ def _with_defaults(request: RunRequest) -> RunRequest:
     if needs_clipping:
         request = request.with_defaults(*CLIPPING)
     has_held_out = request.source(fields.HELD_OUT) is not None
-    return request.with_defaults(*DEFAULTS).changed(fields.HAS_HELD_OUT.to(has_held_out))
+    return request.with_defaults(fields.ROUNDS.to(NO_LAST_ROUND)).changed(fields.HAS_HELD_OUT.to(has_held_out))
 
 
 def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListener) -> None:

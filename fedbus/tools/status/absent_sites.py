@@ -8,6 +8,7 @@ from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteState
+from fedbus.agents.core.schemas.run_config import default_decay
 from fedbus.bus.client import Bus
 from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.tools.views.refusals import refusal_of
@@ -100,5 +101,8 @@ def _command_to_continue(view: RunView, sites: Sequence[str]) -> str:
     done = sum(round_.published_at is not None for round_ in view.rounds.values())
     if 0 < done < (config.planned_rounds or 0):
         # The learning rate can decay over the rounds, and a new run would begin again with the first, higher one.
-        command += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
+        remaining = config.rounds - done
+        command += f" --rounds {remaining} --learning-rate {learning_rate_of(config, done + 1):.3g}"
+        if (decay := config.training.learning_rate_decay) != default_decay(remaining):
+            command += f" --learning-rate-decay {decay:g}"
     return command

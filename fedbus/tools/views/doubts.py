@@ -104,9 +104,6 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     if last is None or not FEW_ROUNDS <= last.round < ENOUGH_ROUNDS:
         return ""
     longer = f"--rounds {ENOUGH_ROUNDS}"
-    if view.started.config.training.learning_rate_decay < 1:
-        # With the default decay, the rate is too small to learn anything after about 25 rounds.
-        longer += " --learning-rate-decay 1"
     fall = _recent_fall_of_loss(view, last)
     if fall > FALLING_LOSS:
         return f"the loss still fell by {fall:.0%} in the last {RECENT_ROUNDS} rounds; to learn more, try {longer}"

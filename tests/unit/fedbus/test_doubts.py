@@ -74,7 +74,7 @@ def test_summary_report_card_and_later_runs_repeat_the_doubts(data: Path, tmp_pa
 
 
 def test_a_short_run_that_only_guesses_advises_more_rounds(data: Path) -> None:
-    assert "try --rounds 50 --learning-rate-decay 1; if the model still only guesses" in typed(
+    assert "try --rounds 50; if the model still only guesses" in typed(
         "simulate", "--data", data, *SMALL, "--rounds", 10
     )
 
@@ -163,4 +163,4 @@ def test_a_guessing_run_of_owners_advises_mixed_examples(plain: RunView) -> None
     view.started = view.started.model_copy(update={"partition": "by-user"})
     view.rounds[10] = deepcopy(plain.rounds[1])
     view.rounds[10].evaluation = plain.evaluations[1].model_copy(update={"round": 10})
-    assert advice_on_rounds(view, (GUESS,)).endswith("--partition iid --rounds 50 --learning-rate-decay 1")
+    assert advice_on_rounds(view, (GUESS,)).endswith("--partition iid --rounds 50")
