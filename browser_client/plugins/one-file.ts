@@ -1,6 +1,6 @@
 /**
  * Inlines script and style into the HTML, so that the file works without a server. A Content-Security-Policy blocks all
- * network requests. Users pass such a file on by itself, so it ends with the licence notices of its libraries.
+ * requests but those for images beside it. Users pass such a file on by itself, so it ends with the licence notices of its libraries.
  */
 import { createHash } from 'node:crypto';
 import type { Plugin } from 'vite';
@@ -30,7 +30,9 @@ export function oneFilePlugin(needsWasm: boolean, libraries: Libraries): Plugin 
         const script = scripts[0]!.code.replaceAll('</script', '<\\/script');
         const style = styles.map((file) => (file.type === 'asset' ? String(file.source) : '')).join('\n');
         const allowed = digest(script) + (needsWasm ? " 'wasm-unsafe-eval'" : '');
-        const policy = `default-src 'none'; img-src data:; style-src ${digest(style)}; script-src ${allowed}; base-uri 'none'`;
+        // A report's photos are files beside it.
+        const images = "img-src data: 'self' file:";
+        const policy = `default-src 'none'; ${images}; style-src ${digest(style)}; script-src ${allowed}; base-uri 'none'`;
         page.source = String(page.source)
           .replace(/\s*<link rel="stylesheet"[^>]*>/g, '')
           .replace(/\s*<script type="module"[^>]*><\/script>/, '')

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import csv
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -113,7 +114,12 @@ async def test_dashboard_and_report_show_the_same_photos_and_table(
     assert await page.evaluate("document.documentElement.scrollWidth") == 360
     table = (await download(page, "Table", tmp_path)).read_text()
     assert [row["round"] for row in csv.DictReader(table.splitlines())][-2:] == ["1", "2"]
-    report = await download(page, "Report with photos", tmp_path)
+    with ZipFile(await download(page, "Report with photos", tmp_path)) as archive:
+        archive.extractall(tmp_path / "report")
+    report = tmp_path / "report" / "report.html"
+    # A script may not read the pixels of a local file, so compare the files instead.
+    served = (await get(finished, "photos", TOKEN)).json()["correction"]["images"]
+    assert {file.read_bytes() for file in report.parent.glob("*/*.png")} == set(map(base64.b64decode, served))
 
     # The user's page computes the copies in the browser.
     await page.locator(".correction a").click()
@@ -125,8 +131,7 @@ async def test_dashboard_and_report_show_the_same_photos_and_table(
 
     await page.goto(report.as_uri())
     await expect(page.locator(".outcomes h3 b")).to_have_text(counts)
-    await expect(page.locator("#photos")).to_contain_text("This file contains")
-    assert await correction(page) == images
+    await expect(page.locator('.correction canvas[width="28"]')).to_have_count(len(images))
     await expect(page.locator("#downloads")).to_contain_text("fedbus model export shop --round")
     assert (await download(page, "Table", tmp_path / "offline")).read_text() == table
 
@@ -158,7 +163,7 @@ async def test_a_watcher_gets_neither_photos_nor_the_model(finished: Finished, p
     await page.goto(f"{finished.url}/#/runs/shop?token={finished.watcher}")
     await expect(page.locator("#downloads button")).to_have_text(["Table of rounds (CSV)", "Report"])
     await expect(page.locator("#no-photos")).to_contain_text("This token does not allow")
-    for path in ("photos", "truth", "rounds/1/model.zip", "report-with-photos.html"):
+    for path in ("photos", "truth", "rounds/1/model.zip", "report-with-photos.zip"):
         assert (await get(finished, path, finished.watcher)).status_code == 403
     await page.goto((await download(page, "Report", tmp_path)).as_uri())
     await expect(page.locator("#no-photos")).to_contain_text("fedbus report shop --photos")

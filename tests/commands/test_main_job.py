@@ -186,7 +186,7 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert re.search(r"Baseline without training\s+100\.0%", shown)
     assert not re.search(r"\b(accuracy|right|wrong)\b", shown, re.IGNORECASE)
 
-    again = await shell.run(*re.findall(r"fedbus (report .*)", summary)[0].split())
+    again = await shell.run("report", "out", "-o", "out")
     assert re.search("things that no user had +2 +50.0% +100.0%", again)
     assert "accuracy" not in again
     assert 'type="application/fedbus-photos">' not in (out / "report.html").read_text()

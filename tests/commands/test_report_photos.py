@@ -5,6 +5,8 @@ from __future__ import annotations
 import base64
 import io
 import json
+import re
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -25,6 +27,11 @@ async def simulate(shell: Shell, options: str) -> None:
     await shell.run("simulate", "--held-out", str(few_held_out()), "--workers", "1", "-o", "run", *options.split())
 
 
+def size_of(file: Path) -> tuple[int, int]:
+    with Image.open(file) as image:
+        return image.size
+
+
 def opened(image: str) -> Image.Image:
     return Image.open(io.BytesIO(base64.b64decode(image)))
 
@@ -33,10 +40,16 @@ async def test_a_report_has_photos_only_on_request_and_within_limits(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await simulate(shell, "--users 6 --rounds 2 --augmentations 8 --include all")
-    for options in ((), ("--photos",)):
+    for options in ((), ("--photos",), ()):
         said = await shell.run("report", "run", "-o", "out", *options)
         page = (shell.folder / "out" / "report.html").read_text()
         assert ("of the users' photos" in said) == ('"application/fedbus-photos">' in page) == bool(options)
+        assert (shell.folder / "out" / "report-photos").exists() == bool(options)
+        if options:
+            embedded = json.loads(base64.b64decode(re.findall(r'fedbus-photos">([^<]+)', page)[-1]))
+            paths = [photo["image"] for group in embedded["groups"] for photo in group["photos"]]
+            paths += [embedded["correction"]["photo"]["image"], *embedded["correction"]["images"]]
+            assert {size_of(shell.folder / "out" / path) for path in paths} == {(28, 28)}
 
     async with opened_run(str(shell.folder / "run"), command="test") as source:
         bus, started = source.bus, source.started

@@ -126,7 +126,7 @@ def test_it_runs_the_demo_on_a_folder_of_photos(tmp_path: Path) -> None:
     code, said = make_scenario(
         f"PHOTOS={photos}",
         f"LABELLER=model:{tmp_path}/teacher",
-        f'ARGS=--model {tmp_path}/vit --clients native:1 --rounds 2 --examples 8 --no-photos --out "{out}"',
+        f'ARGS=--model {tmp_path}/vit --clients native:1 --rounds 2 --examples 8 --out "{out}"',
         XDG_CACHE_HOME=str(tmp_path / "cache"),
     )
     assert code == 0, said
@@ -134,4 +134,4 @@ def test_it_runs_the_demo_on_a_folder_of_photos(tmp_path: Path) -> None:
     report = json.loads((out / "report.json").read_text())
     assert (report["users"], report["images_per_user"], report["held_out_images"]) == (3, 8, 6)
     assert list(report["agreement"]["groups"]) == ["own", "held_out"]
-    assert 'type="application/fedbus-photos">' not in (out / "report.html").read_text()
+    assert list((out / "report-photos").glob("*.jpg"))

@@ -5,7 +5,6 @@ The files are report.json and report.html. A fit also gets coefficients.csv, and
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,11 +17,12 @@ from fedbus.tools.analysis.fit_tables import coefficient_files
 from fedbus.tools.analysis.paper.document import paper_of
 from fedbus.tools.analysis.paper.files import paper_files
 from fedbus.tools.analysis.report import RunReport, build_report, read_details, recorded_to_view
+from fedbus.tools.analysis.report.photo_files import PHOTO_FOLDER
 from fedbus.tools.analysis.report.write import check_report_outputs, html_file, json_file, replace_report
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import table_of
 from fedbus.tools.run_control.photos import read_photos
-from fedbus.tools.run_control.run_lookup import RECORDING, RunSource, events_so_far
+from fedbus.tools.run_control.run_lookup import RunSource, events_so_far
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.views.photos import Photos
 from fedbus.tools.views.run import RunView
@@ -52,22 +52,18 @@ class SavedReport:
     def lines(self) -> list[str]:
         """The lines that a command prints about the files."""
         lines = [str(path) for path in self.paths]
-        contained = _contained(self.photos) if self.photos else ""
+        shown = _whose(self.photos) if self.photos else ""
         if self.paths and self.paths[-1].suffix != ".html":
             lines.append(f"report.html was not written, because the dashboard is not built ({missing_page_hint()})")
         elif self.photos is not None and self.photos.missing:
             lines.append(f"report.html has no photos, because {self.photos.missing}")
-        elif contained:
-            folder = self.paths[-1].parent
-            # The command writes the report again: from the folder's recording if there is one, or else from the bus.
-            again = ["fedbus", "report", str(folder) if (folder / RECORDING).exists() else self.report.run]
-            lines[-1] += f" contains {contained}. To remove them:"
-            lines.append(f"  {shlex.join([*again, '--no-photos', '-o', str(folder)])}")
+        elif shown:
+            lines[-1] += f" shows {shown} from {PHOTO_FOLDER}/ beside it, and contains none"
         return lines
 
 
-def _contained(photos: Photos) -> str:
-    """Say whose photos a report contains, or return "" if it has none."""
+def _whose(photos: Photos) -> str:
+    """Say whose photos a report shows, or return "" if it has none."""
     in_groups = [photo for group in photos.groups for photo in group.photos]
     held_out = sum(not photo.user for photo in in_groups)
     of_users = [photo.image for photo in in_groups if photo.user]
@@ -99,7 +95,7 @@ async def save_report(
         clients: number of started clients of each kind. Without it, the report counts clients that submitted updates.
         others: runs that report.html shows in the same charts.
         users: the accuracy for each user, if the events do not suffice for it.
-        photos: embed some of the users' photos in report.html, if the run has images.
+        photos: write some of the users' photos beside report.html, which shows them, if the run has images.
         with_held_out: these may also be held-out photos.
 
     Raises:

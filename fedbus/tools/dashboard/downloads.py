@@ -21,7 +21,7 @@ from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.tools.system.side_programs import side_program
 
-FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
+FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.zip"]
 WRITER = "fedbus.tools.dashboard.write_download"
 """The program that writes the files."""
 EXIT_REFUSED = 3

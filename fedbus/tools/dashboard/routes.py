@@ -104,7 +104,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             download("exports", "model.zip", "/runs/{run}/rounds/{round:int}"),
             download("monitoring", "rounds.csv"),
             download("report", "report.html"),
-            download("exports", "report-with-photos.html"),
+            download("exports", "report-with-photos.zip"),
             # Earlier names of paths above, for dashboards that were opened before an upgrade.
             route("GET", "/form", runs.form),
             route("POST", "/runs/{run}/end", runs.cancel),

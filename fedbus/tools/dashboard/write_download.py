@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -16,6 +17,7 @@ from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.analysis.model_export import write_model
+from fedbus.tools.analysis.report.photo_files import PHOTO_FOLDER
 from fedbus.tools.analysis.run_model import fetched_model
 from fedbus.tools.analysis.saved_report import rounds_csv, save_report
 from fedbus.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
@@ -37,7 +39,7 @@ async def write(
 
     Args:
         number: the round of the model, which only ``model.zip`` needs.
-        file: ``model.zip``, ``rounds.csv``, ``report.html`` or ``report-with-photos.html``. Other files may be written
+        file: ``model.zip``, ``rounds.csv``, ``report.html`` or ``report-with-photos.zip``. Other files may be written
             into its folder too.
         is_pooled: write the report for a viewer, who gets no figure of a single site.
         with_held_out: a report's photos may be held-out ones.
@@ -47,24 +49,30 @@ async def write(
         if is_pooled:
             saved = await save_report(bus, run, out=None)
             await asyncio.to_thread(file.write_text, pooled_paper(saved.view).page(), "utf-8")
-        elif file.suffix == ".zip":
+        elif file.name == "model.zip":
             async with fetched_model(bus, started, number) as model:
                 paths = await asyncio.to_thread(write_model, model, file.parent, (model.main_format,))
-            with ZipFile(file, "w") as archive:
-                for path in paths:
-                    archive.write(path, path.name)
-                    path.unlink()
+            _pack(paths, file)
         elif file.suffix == ".csv":
             # Without a folder, ``save_report`` only reads the run.
             saved = await save_report(bus, run, out=None)
             await asyncio.to_thread(file.write_bytes, rounds_csv(saved.view))
         else:
-            has_photos = file.name == "report-with-photos.html"
+            has_photos = file.name == "report-with-photos.zip"
             saved = await save_report(bus, run, file.parent, photos=has_photos, with_held_out=with_held_out)
             # report.html is the last path. It is missing if the dashboard is not built, which the last line then says.
-            if saved.paths[-1].suffix != file.suffix:
+            if saved.paths[-1].suffix != ".html":
                 raise FedbusError(saved.lines[-1])
-            saved.paths[-1].rename(file)
+            if has_photos:
+                _pack([saved.paths[-1], *sorted(file.parent.glob(f"{PHOTO_FOLDER}/[!.]*"))], file)
+
+
+def _pack(paths: Sequence[Path], file: Path) -> None:
+    """Move files from the folder of a ZIP file into it."""
+    with ZipFile(file, "w") as archive:
+        for path in paths:
+            archive.write(path, path.relative_to(file.parent))
+            path.unlink()
 
 
 if __name__ == "__main__":

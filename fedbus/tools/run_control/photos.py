@@ -56,7 +56,7 @@ from fedbus.tools.views.predictions import (
 )
 
 MAX_PHOTOS = 12
-"""Most photos of a group. A report embeds them, and should stay small."""
+"""Most photos of a group."""
 MAX_BATCH = 8
 """Most images of the training step that is shown. The default step has 7."""
 MAX_SIDE = 224

@@ -9,6 +9,8 @@ from fedbus.tools.views.predictions import Outcome
 class Photo(Frozen):
     """A photo as JPEG in base64, with its label and the predictions of the base model and the trained one.
 
+    In a report, each image is the relative path of a file instead.
+
     A held-out photo has an empty `user`. If the run has made the photo's label wrong on purpose, `label` is the true
     class, and the user has trained with `wrong_label`.
     """

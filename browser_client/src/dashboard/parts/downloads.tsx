@@ -75,7 +75,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       {mayTrain && hasModel && button(modelLabel, `rounds/${round}/model.zip`)}
       {(isServed || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
       {isServed && button('Report', 'report.html')}
-      {mayTrain && hasPhotos(run) && button('Report with photos', 'report-with-photos.html')}
+      {mayTrain && hasPhotos(run) && button('Report with photos', 'report-with-photos.zip')}
     </div>
   );
   return (

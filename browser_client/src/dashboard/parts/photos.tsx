@@ -1,6 +1,6 @@
 /**
  * The card "Before and after training", which shows on some photos what a run has changed. The gateway chooses the
- * photos, or a report contains them.
+ * photos, or a report names files beside it.
  *
  * A `Photo` has three class indices: its `label`, the base model's prediction (`before`), and that of the trained model
  * (`after`).
@@ -17,7 +17,7 @@ import { asSentence, counted, quantity } from '../format';
 import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
 import { useManifest } from '../run_objects';
-import { Card, Chip, ExternalText, Link } from './elements';
+import { Card, ExternalText, Link } from './elements';
 import { WrongLabel } from './gallery';
 
 /** Photos of each group that are shown at first. */
@@ -68,7 +68,7 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
     () => dashboard.api!.compute(`runs/${view.run}/photos`, Photos),
     keepsPrevious,
   );
-  // `run.photos` are those that an HTML report contains. `missing` says why there are none, and is otherwise empty.
+  // `run.photos` are those of an HTML report. `missing` says why there are none, and is otherwise empty.
   const photos = run.photos ?? value;
   if (photos?.missing === '') return <Comparison run={run} photos={photos} />;
   if (mayAsk && photos === null && problem === '') return <div class="card photos-loading" aria-hidden="true" />;
@@ -102,9 +102,6 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   const nameOf = (index: number): string => displayName(classes?.[index] ?? `class ${index}`);
   // The groups leave out the photos that both models get right. Each has its full count, but only a sample of photos.
   const right = total - groups.reduce((sum, { count }) => sum + count, 0);
-  const images = groups.flatMap((group) => group.photos).map(({ image }) => image);
-  if (correction !== null && !images.includes(correction.photo.image)) images.push(correction.photo.image);
-  const contained = images.length;
   const prediction = (modelName: string, index: number, { label }: Photo): JSX.Element => (
     <span data-tone={index === label ? 'gain' : 'loss'}>
       <small>{modelName}:</small> <ExternalText>{nameOf(index)}</ExternalText>
@@ -112,9 +109,6 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   );
   const tools = (
     <div class="tools">
-      {run.feed === null && contained > 0 && (
-        <Chip kind="file">This file contains {quantity(contained, 'photos')}</Chip>
-      )}
       {groups.some((group) => group.photos.length > SHOWN_FIRST) && (
         <button type="button" class="mini" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
           {isOpen ? 'Fewer photos' : 'More photos'}
@@ -136,6 +130,9 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
           round === roundsDone(view) - 1 &&
           ` Round ${round + 1} is not shown, because users try a model only in the round after it.`}
       </p>
+      {run.photos && (
+        <p class="lead">This file contains no photos. They appear only while the folder report-photos is beside it.</p>
+      )}
       <div class="outcomes">
         {groups.map(({ outcome, count, photos: sample }) => (
           <div key={outcome} data-outcome={outcome}>
@@ -207,10 +204,19 @@ function Step({
   );
 }
 
-/** Draw an image file that is given in base64. The gateway's content policy forbids `data:` URLs. */
+/** Decode an image file that is given in base64, or by its path, which unlike base64 has a dot. */
+async function decoded(image: string): Promise<ImageBitmap | HTMLImageElement> {
+  // The gateway's content policy forbids `data:` URLs.
+  if (!image.includes('.')) return createImageBitmap(new Blob([fromBase64(image)]));
+  const element = Object.assign(new Image(), { src: image });
+  await element.decode();
+  return element;
+}
+
+/** Draw an image. Its place stays empty if its file is missing. */
 function Picture({ image, label }: { image: string; label: string }): JSX.Element {
   const canvas = useRef<HTMLCanvasElement>(null);
-  const { value: bitmap } = useLoaded(image, () => createImageBitmap(new Blob([fromBase64(image)])));
+  const { value: bitmap } = useLoaded(image, () => decoded(image));
   useEffect(() => {
     if (bitmap === null) return;
     const { width, height } = bitmap;

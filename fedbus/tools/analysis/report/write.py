@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 from collections.abc import Mapping, Sequence
 from html import escape
 from pathlib import Path
@@ -10,6 +11,7 @@ from pathlib import Path
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.bus.process.outputs import Output
 from fedbus.tools.analysis.report.content import RunReport
+from fedbus.tools.analysis.report.photo_files import PHOTO_FOLDER, with_files
 from fedbus.tools.views.photos import Photos
 from fedbus.tools.views.user_statistics import UserSummary
 
@@ -24,12 +26,22 @@ _RUNS_MARK = "<!-- runs -->"
 
 def check_report_outputs(out_dir: Path) -> None:
     """Raise OutputTakenError unless a report may replace the files in ``out_dir``."""
-    REPORTS.check(out_dir / REPORT_JSON, out_dir / REPORT_HTML, *REPORTS.written_in(out_dir))
+    REPORTS.check(out_dir / REPORT_JSON, out_dir / REPORT_HTML, *_earlier_files(out_dir))
 
 
 def replace_report(out_dir: Path, files: Mapping[str, bytes]) -> list[Path]:
-    """Write a report's files by name, delete the other ones of an earlier report, and return the new paths."""
-    return REPORTS.write_all(out_dir, files, outdated=REPORTS.written_in(out_dir))
+    """Write a report's files by name, delete the other ones of an earlier report, and return the new paths.
+
+    The paths leave out the photos.
+    """
+    paths = REPORTS.write_all(out_dir, files, outdated=_earlier_files(out_dir))
+    with contextlib.suppress(OSError):
+        (out_dir / PHOTO_FOLDER).rmdir()
+    return [path for path in paths if path.parent == out_dir]
+
+
+def _earlier_files(out_dir: Path) -> list[Path]:
+    return [*REPORTS.written_in(out_dir), *REPORTS.written_in(out_dir / PHOTO_FOLDER)]
 
 
 def json_file(report: RunReport) -> dict[str, bytes]:
@@ -45,7 +57,7 @@ def html_file(
     table: bytes = b"",
     site: str = "",
 ) -> dict[str, bytes]:
-    """Return report.html by its name, or no file if the browser client is not built.
+    """Return the photos and then report.html by their names, or no file if the browser client is not built.
 
     Args:
         runs: recordings from ``recorded_to_view`` of a run and of others to compare it with.
@@ -56,8 +68,11 @@ def html_file(
     """
     if not VIEWER.is_file():
         return {}
+    photo_files: dict[str, bytes] = {}
+    if photos is not None:
+        photos, photo_files = with_files(photos)
     page = render_html(VIEWER.read_text(encoding="utf-8"), title, runs, measured, photos, table, site)
-    return {REPORT_HTML: page.encode()}
+    return photo_files | {REPORT_HTML: page.encode()}
 
 
 def render_html(

@@ -98,10 +98,6 @@ def demo(
     port: Annotated[
         int, typer.Option("--port", min=0, max=65_535, help="Port of the dashboard. 0: any free port.")
     ] = 0,
-    photos: Annotated[
-        bool,
-        typer.Option("--photos/--no-photos", help="Show some of the run's photos in report.html, for all who get it."),
-    ] = True,
     **options: Any,
 ) -> None:
     """Train once on this machine, and write a report. Exit with 0 if the run completed.
@@ -168,7 +164,6 @@ def demo(
             out,
             threads=threads,
             port=port,
-            photos=photos,
             is_pretrained=bool(model),
             on_started=until_start.close,
         )
@@ -220,7 +215,6 @@ async def _demo(
     *,
     threads: int | None,
     port: int,
-    photos: bool,
     is_pretrained: bool,
     on_started: Callable[[], None],
 ) -> str:
@@ -242,7 +236,7 @@ async def _demo(
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
             await record_demo(bus, display.view, out / RECORDING)
             await asyncio.to_thread(keep_for_export, sources, out / DATA_FOLDER)
-            saved = await save_report(bus, run, out, clients=mix, photos=photos)
+            saved = await save_report(bus, run, out, clients=mix, photos=True)
             # Each export of a pretrained model repeats its large frozen layers, so the main job writes only one. The
             # recording has the trained layers of every round.
             is_main_job = is_pretrained and saved.report.agreement is not None and saved.view.has.user_figures

@@ -63,8 +63,7 @@ async def report(
         bool,
         typer.Option(
             "--photos/--no-photos",
-            help="Show some of the run's photos with their predictions in report.html. Anyone with the file "
-            "can see them.",
+            help="Show some of the run's photos with their predictions. They go into a folder beside report.html.",
         ),
     ] = False,
 ) -> None:
