@@ -5,7 +5,7 @@ from __future__ import annotations
 from html import escape
 
 PAGE_CLIENTS = 200
-"""Suggested limit for the clients of the public token in a page, so that the gateway keeps room for other clients."""
+"""Default limit for the clients of the public token in a page, so that the gateway keeps room for other clients."""
 
 
 def embed_code(gateway: str, token: str, *, owner: str, policy: str = "") -> list[str]:

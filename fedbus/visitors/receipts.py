@@ -1,15 +1,15 @@
-"""``GET /runs/<run>/receipts/<round>``: the updates in a round's model, so that a page sends only the lost ones again.
+"""``GET /runs/<run>/receipts/<round>?client=NAME``: whether a round's model has a visitor's update.
 
-The receipt contains the digest of the update that has counted for each place. It is final once the round has a model or
-has failed.
+A page sends only the lost updates again. The receipt is final once the round has a model or has failed. It follows from
+the stream alone, so all gateways give the same one, also after a restart.
 
-A receipt follows from the stream alone. So all gateways give the same one, also after a restart. It has nothing that
-the run's events do not show to the same token.
+A digest could confirm a guess of an update's examples. So only the visitor gets it, who alone knows its name.
 """
 
 from __future__ import annotations
 
 import asyncio
+from typing import NamedTuple
 
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
@@ -29,15 +29,25 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.receipts import Receipt
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import NAME_PATTERN
 
 MAX_KEPT = 64
-"""Final receipts in memory. All open pages ask for the same one when a round ends."""
+"""Final rounds in memory. All open pages ask for the same one when a round ends."""
 _ENDS = (ModelPublished, RoundFailed)
 _EVENTS = (RoundPlanned, TaskAssigned, UpdateSubmitted, UpdateRejected, RoundClosed, SealsChecked, *_ENDS)
 """The events that decide which updates count."""
+MAX_EARLIER_TOKENS = 8
+"""Most tokens that a page can name as those with which it has sent its updates."""
+
+
+class _Round(NamedTuple):
+    """The updates that a round has counted."""
+
+    is_final: bool
+    updates: tuple[UpdateSubmitted, ...] = ()
 
 
 class ReceiptPath:
@@ -45,7 +55,7 @@ class ReceiptPath:
 
     def __init__(self, driver: CoreDriver) -> None:
         self._driver = driver
-        self._kept: dict[tuple[str, int], Receipt] = {}
+        self._kept: dict[tuple[str, int], _Round] = {}
         self._reading = asyncio.Lock()
 
     async def get(self, request: Request) -> Response:
@@ -55,28 +65,32 @@ class ReceiptPath:
         started = await self._driver.documents.start_of(run) if NAME_PATTERN.fullmatch(run) else None
         if started is None or not started.config.population.takes_places:
             return PlainTextResponse("there is no such run with visitors [run_unknown]\n", 404)
-        receipt = self._kept.get((run, number))
-        if receipt is None:
-            receipt = await self._find(started, number)
-        return JSONResponse(receipt.model_dump(mode="json"))
+        client = request.query_params.get("client")
+        if not client:
+            # An empty receipt would make the page send its answers again, and they would count twice.
+            return PlainTextResponse("name the visitor with ?client=NAME [order]\n", 400)
+        # A visitor's pseudonym depends on the token, which the website may have replaced since the upload.
+        tokens = [request.scope[GRANT].name, *request.query_params.getlist("token_id")[:MAX_EARLIER_TOKENS]]
+        pseudonyms = {self._driver.signer.pseudonym(client, token) for token in tokens}
+        counted = self._kept.get((run, number)) or await self._find(started, number)
+        own = {update.user: update.update.sha256 for update in counted.updates if update.client in pseudonyms}
+        return JSONResponse(Receipt(is_final=counted.is_final, counted=own).model_dump(mode="json"))
 
-    async def _find(self, started: RunStarted, number: int) -> Receipt:
-        """Return a receipt that is not cached yet, and cache it if it is final. An unfinished round's is empty."""
+    async def _find(self, started: RunStarted, number: int) -> _Round:
+        """Return a round that is not cached yet, and cache it if it is final. An unfinished one is empty."""
         # ``NO_LAST_ROUND`` is the number of rounds of an endless run, so no round has a higher number.
         if number > NO_LAST_ROUND or not await self._has_ended(started.run, number):
-            return Receipt(is_final=False, counted={})
+            return _Round(is_final=False)
         key = started.run, number
         async with self._reading:
             # Another request may have read the round while this one waited for the lock.
-            receipt = self._kept.get(key)
-            if receipt is None:
-                receipt = await self._read(started, number)
-            if receipt.is_final:
-                self._kept[key] = receipt
+            counted = self._kept.get(key) or await self._read(started, number)
+            if counted.is_final:
+                self._kept[key] = counted
             if len(self._kept) > MAX_KEPT:
                 oldest = next(iter(self._kept))
                 del self._kept[oldest]
-        return receipt
+        return counted
 
     async def _has_ended(self, run: str, number: int) -> bool:
         for end in _ENDS:
@@ -84,13 +98,12 @@ class ReceiptPath:
                 return True
         return False
 
-    async def _read(self, started: RunStarted, number: int) -> Receipt:
-        """Replay a round's events with the aggregator's rules, and return its receipt. A failed round's is empty."""
+    async def _read(self, started: RunStarted, number: int) -> _Round:
+        """Replay a round's events with the aggregator's rules. A failed round has counted nothing."""
         state = round_state(started, number)
         subjects = [filter_of(event_type, run=started.run, round=str(number)) for event_type in _EVENTS]
         async for stored in stored_events(self._driver.bus, subjects):
             state.fold(stored)
         if state.published is None:
-            return Receipt(is_final=state.failed is not None, counted={})
-        digests = {place: pending.update.update.sha256 for place, pending in state.counted.items()}
-        return Receipt(is_final=True, counted=digests)
+            return _Round(is_final=state.failed is not None)
+        return _Round(is_final=True, updates=tuple(pending.update for pending in state.counted.values()))

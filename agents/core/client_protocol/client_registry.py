@@ -17,6 +17,9 @@ MAX_REMEMBERED_CLIENTS = 4096
 """Number of remembered clients and addresses with rejected updates. Once it is reached, the gateway forgets those whose
 last rejection is longer ago than a ban lasts."""
 
+PUBLIC_SHARE = 0.8
+"""Share of a gateway's connections that all tokens for one run can take together."""
+
 
 class _Rejections(NamedTuple):
     """A number of rejected updates, and the time until which a ban for them lasts."""
@@ -65,6 +68,7 @@ class ClientRegistry:
             raise ProtocolError("full", "the gateway has the maximum number of clients")
         # A token for a single run is public, because a website hands it to all its visitors.
         if grant.run is not None:
+            self._check_public_share(older)
             self._check_address(connection.address, grant, older)
         # A connection that replaces one with the same token is already counted.
         if older is None or older.grant is not grant:
@@ -77,6 +81,13 @@ class ClientRegistry:
         connection.hello = hello
         connection.grant = grant
         self._clients[name] = connection
+
+    def _check_public_share(self, replaced: ClientSession | None) -> None:
+        """Keep room for the operator's own clients, whatever the limits of the public tokens are."""
+        others = (session.grant for session in self._clients.values() if session is not replaced)
+        public = sum(grant is not None and grant.run is not None for grant in others)
+        if public >= max(1, math.floor(PUBLIC_SHARE * self._limits.max_clients)):
+            raise ProtocolError("full", "the gateway has the maximum number of clients with tokens for one run")
 
     def _check_address(self, address: str, grant: Grant, replaced: ClientSession | None) -> None:
         """Keep one visitor from taking all connections of a public token."""

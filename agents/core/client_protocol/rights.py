@@ -13,7 +13,9 @@ from typing import Any, Literal, TypeVar
 from fedbus.agents.core.client_protocol.grants import OPEN, AccessRefusedError, Bearer, Grant
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.schemas import events
+from fedbus.bus.schemas.buckets import UPDATES
 from fedbus.bus.schemas.payload import BusMessage
+from fedbus.bus.schemas.values import Ref
 
 M = TypeVar("M", bound=BusMessage)
 Kind = Literal[
@@ -45,6 +47,8 @@ Kind = Literal[
 _WATCHERS: set[Bearer] = {"watch", "train", "run watch", "run train", "admin"}
 _TRAINERS: set[Bearer] = {"train", "run train", "phone", "admin"}
 _PARTIES: set[Bearer] = {"site", "research", "help"}
+_PUBLIC: set[Bearer] = {"run watch", "run train"}
+"""The tokens that may stand in a web page."""
 RIGHTS: dict[Kind, set[Bearer]] = {
     "list": {*_WATCHERS, "phone", "viewer"},
     "outline": {*_WATCHERS, *_PARTIES, "phone", "viewer"},
@@ -100,6 +104,9 @@ EVENT_KINDS: dict[type[BusMessage], Kind] = {
 _SCORES = ("accuracy", "base_accuracy", "best_round", "best_accuracy", "best_is_independent")
 _OPTIONAL_SCORES = ("further", "further_value", "result")
 """The fields of ``RunLine`` with scores."""
+_NO_DIGEST = "0" * 64
+_MEASURED: tuple[events.RejectionCode, ...] = ("digest", "magnitude", "norm")
+"""The rejections whose reason can quote a digest or a figure of the update."""
 FEWEST_POOLED = 2
 """Sites from which a figure counts as pooled."""
 
@@ -170,6 +177,8 @@ def shown(grant: Grant, message: M, scope: RunScope | None) -> M | None:
     kind = EVENT_KINDS.get(type(message), "administration")
     if not gets(grant, kind, scope, getattr(message, "user", None)):
         return None
+    if grant.bearer in _PUBLIC:
+        return _without_fingerprints(message)
     if grant.bearer != "viewer":
         return message
     if is_unpooled(message):
@@ -177,6 +186,28 @@ def shown(grant: Grant, message: M, scope: RunScope | None) -> M | None:
     # The reason for a failure can quote what a site has said about its rows.
     has_reason = isinstance(message, events.RoundFailed | events.EvaluationFailed | events.RunFinished)
     return message.model_copy(update={"reason": ""}) if has_reason else message
+
+
+def _without_fingerprints(message: M) -> M:
+    """Return an event without the digests, norms and losses with which anybody could confirm a guessed example."""
+    changes: dict[str, object] = {}
+    if isinstance(message, events.UpdateSubmitted):
+        state = message.state and _without_digest(message.state)
+        changes = {"update": _without_digest(message.update), "state": state, "norm": None}
+        if message.update.bucket == UPDATES:
+            # These are of a visitor's own examples.
+            losses = {"loss_first": None, "loss_last": None, "losses": ()}
+            changes["metrics"] = message.metrics.model_copy(update=losses)
+    elif isinstance(message, events.ModelPublished):
+        # The median of few norms is one of them.
+        changes = {"inputs_digest": _NO_DIGEST, "clip_norm": None}
+    elif isinstance(message, events.UpdateRejected) and message.code in _MEASURED:
+        changes = {"reason": f"the update has failed the check of its {message.code}"}
+    return message.model_copy(update=changes) if changes else message
+
+
+def _without_digest(ref: Ref) -> Ref:
+    return Ref(bucket=ref.bucket, name=f"sha256-{_NO_DIGEST}", size=ref.size, sha256=_NO_DIGEST)
 
 
 def shown_line(grant: Grant, line: dict[str, Any]) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from fedbus.bus.schemas.values import Frozen, Name, Sha256
 
 
 class Receipt(Frozen):
-    """The response to ``GET /runs/{run}/receipts/{round}``: the updates that a round of visitors has counted."""
+    """The response to ``GET /runs/{run}/receipts/{round}``: which of a visitor's updates a round has counted."""
 
     is_final: bool = Field(description="whether the round has its model or was dropped; until then nothing is listed")
-    counted: dict[Name, Sha256] = Field(description="the digest of each update in the round's model, by its place")
+    counted: dict[Name, Sha256] = Field(description="the digest of the visitor's update in the model, by its place")

@@ -97,8 +97,8 @@ class CoreDriver:
         self.location = Location.here()
         self.access = Access(settings, self.scope_of, bus.connection.settings)
         self.spool = Spool(settings.spool_dir, settings.lease_s)
-        self._signer = LeaseSigner(bus)
-        self.core = GatewayCore(settings, time.monotonic(), self._signer.sign)
+        self.signer = LeaseSigner(bus)
+        self.core = GatewayCore(settings, time.monotonic(), self.signer.sign)
         self.runs = self.core.runs
         self.seats = Seats(self.core.clients)
         self.access_log = AccessLog(bus, self.runs.site_data)
@@ -373,11 +373,11 @@ class CoreDriver:
                 hello = hello.model_copy(update={"client": grant.site})
             elif grant.run is not None or hello.visitor:
                 # A token for a single run is public, so events must not show the name with which its client connects.
-                hello = hello.model_copy(update={"client": self._signer.pseudonym(hello.client, grant.name)})
+                hello = hello.model_copy(update={"client": self.signer.pseudonym(hello.client, grant.name)})
             # Another gateway process may have granted these leases. Their signatures show whether they are genuine.
             may_bring = self.core.pool.may_bring
             unknown = [lease for lease in dict.fromkeys(hello.resume) if may_bring(hello.client, lease)]
-            brought = await self._signer.verify(hello.client, grant.name, unknown)
+            brought = await self.signer.verify(hello.client, grant.name, unknown)
             self.seats.check_socket(grant, connection.process, time.monotonic())
         except AccessRefusedError as error:
             presence.turned_away(connection, error, time.monotonic())

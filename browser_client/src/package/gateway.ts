@@ -56,9 +56,11 @@ export class Gateway {
     return this.#get(`runs/${run}/model`, SharedModel);
   }
 
-  /** Return a round's receipt, from which a visitor's browser learns whether its update has counted. */
-  receipt(run: string, round: number): Promise<Receipt> {
-    return this.#get(`runs/${run}/receipts/${round}`, Receipt);
+  /** Return whether a round has counted the update that the visitor of this name has sent with one of these tokens. */
+  receipt(run: string, round: number, client: string, tokens: readonly string[]): Promise<Receipt> {
+    // A token is like fb_ID_SECRET.
+    const ids = tokens.map((token) => `&token_id=${token.split('_')[1] ?? ''}`);
+    return this.#get(`runs/${run}/receipts/${round}?client=${client}${ids.join('')}`, Receipt);
   }
 
   /** Return the files in a model's manifest, and which of them each engine needs. */

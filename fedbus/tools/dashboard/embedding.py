@@ -37,12 +37,14 @@ class EmbeddingPage(Body):
         owner: the website's owner, whom the consent names.
         policy: address of the website's privacy policy, if there is one.
         gateway: the URL at which the administrator sees the dashboard.
+        is_trial: the page is for a new run of the dashboard's form, which has no defence against hostile visitors.
     """
 
     address: str = Field(max_length=MAX_ADDRESS)
     owner: str
     policy: str = Field(default="", max_length=MAX_ADDRESS)
     gateway: str = Field(max_length=MAX_ADDRESS, pattern=r"^https?://\S+$")
+    is_trial: bool = False
 
     def problems(self) -> dict[str, str]:
         """Return what to correct, by the name of the field."""
@@ -52,11 +54,19 @@ class EmbeddingPage(Body):
                 page_origin(address)
             except ValueError as error:
                 problems[field] = str(error) if address.strip() else "enter an address such as https://shop.example"
+        if self.is_trial and "address" not in problems and not self._is_local():
+            problems["address"] = (
+                "one visitor of a public page could ruin this run; enter localhost:8000 to try it, or run this form's "
+                "command with --trusted and a few right examples of each class"
+            )
         if not 0 < len(self.owner.strip()) <= MAX_OWNER:
             problems["owner"] = f"enter the name that visitors know you by, in at most {MAX_OWNER} characters"
         if self.policy.strip() and not _POLICY.fullmatch(self.policy.strip()):
             problems["policy"] = "write it like https://shop.example/privacy, or /privacy"
         return problems
+
+    def _is_local(self) -> bool:
+        return is_loopback(urlsplit(page_origin(self.address)).hostname or "")
 
     def warning(self) -> str:
         """Return why the page's visitors cannot reach the gateway at this URL, or an empty text."""
@@ -64,8 +74,7 @@ class EmbeddingPage(Body):
         gateway = urlsplit(self.gateway)
         remedy = "Serve fedbus at a public https address (docs/operate/deployment.md), and put that into both lines."
         if is_loopback(gateway.hostname or ""):
-            is_local_page = is_loopback(page.hostname or "")
-            return "" if is_local_page else f"Only this machine can reach {gateway.netloc}. {remedy}"
+            return "" if self._is_local() else f"Only this machine can reach {gateway.netloc}. {remedy}"
         if (page.scheme, gateway.scheme) == ("https", "http"):
             return f"Browsers do not let an https page load from http://{gateway.netloc}. {remedy}"
         return ""

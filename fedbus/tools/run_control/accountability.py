@@ -19,6 +19,7 @@ from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.audit import KEPT_ENTRIES, MAX_PERSON, Action, AuditEntry
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.bus.schemas.tokens import TokenRecord
+from fedbus.tools.run_control.public_tokens import check_new_token
 from fedbus.tools.run_control.removals import RemovalNote, note_removal
 
 
@@ -31,7 +32,12 @@ def local_user() -> str:
 
 
 async def store_token(bus: Bus, record: TokenRecord, by: str = "") -> None:
-    """Store a new token, and record who has created it: ``by``, or else the local user."""
+    """Store a new token, and record who has created it: ``by``, or else the local user.
+
+    Raises:
+        UndefendedRunError: the token is for a public website, where one visitor could ruin its run.
+    """
+    await check_new_token(bus, record)
     await bus.tokens.put(record)
     await AuditTrail(bus.connection).add(_of_token("invited", record, by or local_user()))
 

@@ -29,6 +29,7 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.run_control.attack_start import prepare_attack
 from fedbus.tools.run_control.head_start import with_first_head
+from fedbus.tools.run_control.public_tokens import check_new_run
 from fedbus.tools.run_control.run_sources import AnySources, StoredSources
 from fedbus.tools.run_control.stored_sources import store_sources
 
@@ -82,6 +83,7 @@ async def publish_start(
 
     Raises:
         SettingsConflictError: the held-out examples cannot measure the run's criterion.
+        UndefendedRunError: a public token names the run, and one visitor could ruin it.
     """
     if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
         await _check_measurable(bus, config, sources.dataset)
@@ -119,6 +121,7 @@ async def publish_start(
         started = await _with_true_classes(bus, started)
     if config.has_class_sums:
         started = await with_first_head(bus.objects, started)
+    await check_new_run(bus, started)
     await bus.publish(started)
     return started
 

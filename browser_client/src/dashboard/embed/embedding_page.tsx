@@ -26,7 +26,7 @@ export const useEmbeddingPage = () => useDraft('owners-page', EmbeddingPage, { a
 export const mayManage = (model: Model): boolean => model.hasRole('admin') && model.me?.steers === true;
 
 /** Let the gateway check the fields, and return a message for each faulty one, by its name. */
-export async function problemsOfPage(api: GatewayApi, page: EmbeddingPage): Promise<Problems> {
+export async function problemsOfPage(api: GatewayApi, page: EmbeddingPage & { is_trial?: boolean }): Promise<Problems> {
   return (await api.post('pages/check', { ...page, gateway: api.base }, checkResult)).problems;
 }
 
@@ -52,8 +52,8 @@ export function PageFields(props: {
         {...propsOf('address')}
         kind="url"
         label="Address of the page"
-        placeholder="https://shop.example"
-        help="Or localhost:8000, for a first try."
+        placeholder="localhost:8000"
+        help="A public address needs a run with trusted examples or a test set."
       />
       <Field {...propsOf('owner')} label="Owner" placeholder="Example Shop" help="The consent names the owner." />
       <Field

@@ -68,7 +68,7 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
   const [page, setPage] = useEmbeddingPage();
   const [, setRequested] = useRequestedRun();
   const submission = useSubmission(async () => {
-    const [ofRun, ofPage] = await Promise.all([check(api, form), problemsOfPage(api, page)]);
+    const [ofRun, ofPage] = await Promise.all([check(api, form), problemsOfPage(api, { ...page, is_trial: true })]);
     const problems = { ...ofRun.problems, ...ofPage };
     if (hasAny(problems)) return problems;
     const { run } = await api.post('visitor-runs', form, accepted);

@@ -5,7 +5,7 @@
  *
  * 1. `noteSent` adds it to `ledger.unsettled`, just before it leaves.
  * 2. `noteAccepted` marks it once the gateway has confirmed the upload. It may still not count.
- * 3. After the round, `review` fetches a receipt, which lists the updates that have counted. `settle` marks their
+ * 3. After the round, `review` fetches a receipt, which lists its update if that has counted. `settle` marks their
  *    answers as part of the model, and removes all of the round's updates from `ledger.unsettled`.
  *
  * Within a round, a new update replaces the visitor's earlier one, so it safely repeats that one's answers. An answer
@@ -27,7 +27,7 @@ export class CountOnce implements Rule {
   /** `token` is the page's public access token for the gateway. `receiptOf` rejects while that cannot be reached. */
   constructor(
     private readonly token: string,
-    private readonly receiptOf: (round: number) => Promise<Receipt>,
+    private readonly receiptOf: (round: number, client: string, tokens: string[]) => Promise<Receipt>,
   ) {}
 
   /** Do nothing, because this rule stores nothing outside the ledger. */
@@ -88,7 +88,9 @@ export class CountOnce implements Rule {
     for (const round of new Set(unsettled(ledger).map((update) => update.round))) {
       // The open round has no receipt yet. Once the run has ended, no round is open.
       if (openRound !== null && round >= openRound.round) continue;
-      const receipt = await this.receiptOf(round);
+      const tokens = new Set(unsettled(ledger).map((update) => update.token));
+      tokens.delete(this.token);
+      const receipt = await this.receiptOf(round, ledger.name, [...tokens]);
       // If the receipt is not final yet, its updates stay unsettled, and the next poll fetches it again.
       if (receipt.is_final) edits.push((currentLedger) => settle(currentLedger, round, receipt));
     }

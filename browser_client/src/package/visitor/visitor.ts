@@ -55,7 +55,7 @@ interface Parent {
 }
 
 function ruleOf(line: RunLine, gateway: Gateway): Rule {
-  if (line.has_class_sums) return new CountOnce(gateway.token, (round) => gateway.receipt(line.run, round));
+  if (line.has_class_sums) return new CountOnce(gateway.token, (...query) => gateway.receipt(line.run, ...query));
   // The terms are known once they are signed. Otherwise the rule later takes them from the consent.
   const signing = offerOf(line, readStatement);
   return new TrainRepeatedly(signing.state === 'open' ? signing.terms : null);

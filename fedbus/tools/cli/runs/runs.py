@@ -34,6 +34,7 @@ from fedbus.tools.cli.shared.shared_options import RunArgument
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.cli.watching.stall_diagnosis import report_if_not_started
 from fedbus.tools.run_control.from_run import Successor
+from fedbus.tools.run_control.public_tokens import missing_defence
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
 from fedbus.tools.run_control.run_lookup import end_of, find_run, users_at_edges
@@ -137,9 +138,9 @@ async def _begin(
     method = f"{config.fit_in_words} from sums" if config.fit else config.strategy
     console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
     if config.population.shares_model:
+        origin = "http://localhost:8000" if missing_defence(started) else "https://shop.example"
         console.print(
-            f"get a link and HTML for visitors with: fedbus token create --role train --run {run} "
-            "--origin https://shop.example",
+            f"get a link and HTML for visitors with: fedbus token create --role train --run {run} --origin {origin}",
             soft_wrap=True,
         )
     if config.sites:

@@ -132,7 +132,11 @@ async def create(
     ] = "",
     clients: Annotated[
         int | None,
-        typer.Option("--clients", min=1, help="Maximum number of clients connected at once. Default: no limit."),
+        typer.Option(
+            "--clients",
+            min=1,
+            help=f"Most clients connected at once. Default: {PAGE_CLIENTS} with --origin, else any.",
+        ),
     ] = None,
     rate: Annotated[
         float | None,
@@ -159,7 +163,7 @@ async def create(
     helper = valid_token(name) if role == "help" else None
     researcher = valid_token(name) if role == "research" else None
     until = end_after(expires)
-    limits = TokenLimits(clients=clients, bytes_per_s=rate)
+    limits = TokenLimits(clients=clients or (PAGE_CLIENTS if origins else None), bytes_per_s=rate)
     token, record = new_token(
         parse_role(role),
         helper=helper,
@@ -221,8 +225,8 @@ def _explain(token: str, record: TokenRecord, first_of_run: object) -> None:
         visible = "events" if started and contents_of(started).places else "examples"
         for line in _how_to_use(token, record, visible):
             errors.print(line, soft_wrap=True)
-    # Warn unless the run is known to limit each client's influence, for instance by clipping or a robust strategy.
-    if record.role == "train" and not (started and is_defended(started.config)):
+    # Warn unless the run is known to limit each client's influence. A public website's run has to have a defence.
+    if record.role == "train" and not record.origins and not (started and is_defended(started.config)):
         errors.print(UNCLIPPED, soft_wrap=True)
     if run is not None and first_of_run is None:
         errors.print(
@@ -279,7 +283,7 @@ def _how_to_use(token: str, record: TokenRecord, visible: str) -> list[str]:
     else:
         where = "in a web page, if you add --origin with its address or list it in FEDBUS_GATEWAY_ORIGINS"
         owner = ""
-    lines = [
+    return [
         f"link: {gateway}/#/train?token={token}",
         f"{where} (docs/browsers/publish.md):",
         *(f"  {line}" for line in embed_code(gateway, token, owner=owner)),
@@ -287,11 +291,6 @@ def _how_to_use(token: str, record: TokenRecord, visible: str) -> list[str]:
         f"Everybody who has it can read the models and {visible} of {record.run}, and send updates "
         "(docs/browsers/publish.md).",
     ]
-    if record.limits.clients is None:
-        lines.append(
-            f"Without --clients, its clients can take all connections of the gateway. Try --clients {PAGE_CLIENTS}."
-        )
-    return lines
 
 
 def _limits(record: TokenRecord) -> str:

@@ -49,3 +49,8 @@ def test_the_owner_is_warned_if_visitors_cannot_reach_the_gateway() -> None:
     assert warning() == warning(gateway="http://127.0.0.1:8700/", address="localhost:8000") == ""
     assert "Only this machine" in warning(gateway="http://127.0.0.1:8700/")
     assert "https page" in warning(gateway="http://fl.example/")
+
+
+@pytest.mark.parametrize(("address", "problems"), [("shop.example", {"address"}), ("localhost:8000", set())])
+def test_the_forms_undefended_run_is_only_for_a_local_page(address: str, problems: set[str]) -> None:
+    assert set(EmbeddingPage(**PAGE | {"address": address}, is_trial=True).problems()) == problems
