@@ -63,6 +63,7 @@ SITES = field(lambda run: run.sites)
 SKIP_ALONE = field(lambda run: run.skip_alone)  # Sites do not measure what they would reach without the others.
 ROW_EPSILON = field(lambda run: run.row_epsilon)
 CODE_DIGEST = field(lambda run: run.code_digest)
+PARAMS = field(lambda run: run.params)
 MASKED = field(lambda run: run.masked)
 
 STRATEGY = field(lambda run: run.strategy)
