@@ -1,6 +1,6 @@
 """Read from the sources of a Flower app what its ServerApp would do, without running it.
 
-fedbus takes the place of the ServerApp, so the start of a run prints notices about its rounds, strategy and configs.
+fedbus takes the place of the ServerApp, so a run takes its rounds, strategy and configs as defaults.
 This module follows constants, variables with one assignment, and the app's run config. Any other value counts as
 computed, so a notice then names the setting without its value.
 """
@@ -19,6 +19,21 @@ from fedbus.tools.own_code.source import Source, imports_in
 
 COMPUTED: Any = type("Computed", (), {})()
 """Stands for a value that only running the app would show."""
+COUNTERPARTS = {
+    "FedAvg": "fedavg",
+    "FedProx": "fedavg",
+    "FedAvgM": "fedavgm",
+    "FedAdam": "fedadam",
+    "FedAdagrad": "fedadagrad",
+    "FedYogi": "fedyogi",
+    "FedMedian": "median",
+    "FedTrimmedAvg": "trimmed-mean",
+    "Krum": "krum",
+    "MultiKrum": "multi-krum",
+    "Bulyan": "bulyan",
+}
+"""The strategy of fedbus for each of Flower. With FedProx, only the client differs from FedAvg."""
+ROUND_KEY = "server-round"
 _CASTS = {"int": int, "float": float, "str": str, "bool": bool}
 _CONFIGS = {
     "train_config": "train",
@@ -38,17 +53,44 @@ class ServerSettings:
     """What a ServerApp would do. Each value can be ``COMPUTED``.
 
     Attributes:
+        run_config: the app's config, with the params that override it.
         rounds: the number of rounds, or None if the sources do not name it.
         strategies: the names of the strategies and their wrappers. Those in ``own_strategies`` are the app's classes.
         arguments: the named arguments of these strategies, and of their ``start``.
         configs: the config that ``train`` and ``evaluate`` get. It is ``COMPUTED`` if even its keys are unknown.
     """
 
+    run_config: Mapping[str, Any]
     rounds: Any = None
     strategies: list[str] = field(default_factory=list)
     own_strategies: set[str] = field(default_factory=set)
     arguments: dict[str, Any] = field(default_factory=dict)
     configs: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def counterpart(self) -> str | None:
+        """The closest strategy of fedbus, if the app has exactly one."""
+        found = {COUNTERPARTS.get(name) for name in self.strategies} - {None}
+        return found.pop() if len(found) == 1 else None
+
+    def constants(self) -> dict[str, Any]:
+        """Return the values of the configs that params can stand for.
+
+        A param reaches both functions and the run config, so its key must not have another value in any of them.
+        """
+        configs = [config for config in self.configs.values() if config is not COMPUTED]
+        sent = {key: value for config in configs for key, value in config.items() if key != ROUND_KEY}
+        everywhere = [*configs, self.run_config]
+        return {
+            key: value
+            for key, value in sent.items()
+            if isinstance(key, str) and is_plain(value) and all(each.get(key, value) == value for each in everywhere)
+        }
+
+
+def is_plain(value: Any) -> bool:
+    """Return whether a param can have this value."""
+    return isinstance(value, bool | int | float | str)
 
 
 def modules_of(source: Source) -> dict[str, ast.Module]:
@@ -88,7 +130,7 @@ def read_server(source: Source, params: Mapping[str, Any]) -> ServerSettings:
     nodes = reached_from(source, source.server_app)
     values = _Values(nodes, {**source.config, **params})
     flower_names, own_names = _strategy_names(nodes)
-    server = ServerSettings()
+    server = ServerSettings(values.config)
     # Three kinds of calls have settings: a strategy's constructor, ``strategy.start(…)``, and ``ServerConfig(…)`` in
     # Flower's older API. Positional arguments of the last two get their names from Flower's signatures.
     for call in (node for node in nodes if isinstance(node, ast.Call)):
@@ -113,6 +155,10 @@ def read_server(source: Source, params: Mapping[str, Any]) -> ServerSettings:
         configured = [value for key, value in values.config.items() if _ROUNDS_KEY.fullmatch(key)]
         if configured:
             server.rounds = configured[0]
+    if "proximal_mu" in server.arguments and server.configs.get("train") is not COMPUTED:
+        # FedProx adds its argument to the config, under a key that depends on the API.
+        key = "proximal-mu" if any(b"proximal-mu" in text for text in source.files.values()) else "proximal_mu"
+        server.configs["train"] = {key: server.arguments.pop("proximal_mu"), **server.configs.get("train", {})}
     return server
 
 

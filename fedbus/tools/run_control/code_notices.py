@@ -1,8 +1,8 @@
 """Warn before a run of the ways in which a user's training code may not do what its author expects.
 
 The code is a plain Python file, or a Flower app if ``source.app`` is set. Either may ignore a *param*, which is a value
-from ``--param``. Of a Flower app, fedbus runs only the ClientApp. So the sources of its ServerApp are read, and each
-difference from the run becomes a sentence.
+from ``--param``. Of a Flower app, fedbus runs only the ClientApp. The run takes its defaults from the sources of the
+ServerApp, and each difference that nobody has chosen becomes a sentence.
 """
 
 from __future__ import annotations
@@ -16,28 +16,13 @@ from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.wording import number_of
-from fedbus.tools.own_code.server_app import COMPUTED, ServerSettings, read_server
+from fedbus.tools.own_code.server_app import COMPUTED, COUNTERPARTS, ROUND_KEY, ServerSettings, is_plain, read_server
 from fedbus.tools.own_code.source import Source
 
-_COUNTERPARTS = {
-    "FedAvg": "fedavg",
-    "FedProx": "fedavg",
-    "FedAvgM": "fedavgm",
-    "FedAdam": "fedadam",
-    "FedAdagrad": "fedadagrad",
-    "FedYogi": "fedyogi",
-    "FedMedian": "median",
-    "FedTrimmedAvg": "trimmed-mean",
-    "Krum": "krum",
-    "MultiKrum": "multi-krum",
-    "Bulyan": "bulyan",
-}
-"""The strategy of fedbus for each of Flower. With FedProx, only the client differs from FedAvg."""
 _TRAINING_FRACTIONS = ("fraction_train", "fraction_fit")
 _WITHOUT_EFFECT = re.compile(r"min_\w+_(nodes|clients)|initial_\w+|grid|strategy|(round_)?timeout|accept_failures")
 """Arguments of Flower's strategies that need no warning. They do not change the model while all clients answer, or
 ``--initial`` replaces them."""
-_ROUND_KEY = "server-round"
 
 
 def code_notices(config: RunConfig, source: Source) -> list[str]:
@@ -48,10 +33,6 @@ def code_notices(config: RunConfig, source: Source) -> list[str]:
         unread = [name for name in config.params if not re.search(rf"""["'.]{re.escape(name)}\b""", text)]
         return [f"{source.name} never names the param {name}, so it may have no effect." for name in unread]
     server = read_server(source, config.params)
-    if "proximal_mu" in server.arguments and server.configs.get("train") is not COMPUTED:
-        # FedProx adds its argument to the config, under a key that depends on the API.
-        key = "proximal-mu" if "proximal-mu" in text else "proximal_mu"
-        server.configs["train"] = {key: server.arguments.pop("proximal_mu"), **server.configs.get("train", {})}
     return [
         *(_server_notices(config, source, server) if source.server_app else ()),
         *_param_notices(config, source, server, text),
@@ -61,11 +42,8 @@ def code_notices(config: RunConfig, source: Source) -> list[str]:
 
 def _server_notices(config: RunConfig, source: Source, server: ServerSettings) -> Iterator[str]:
     yield f"The ServerApp {source.server_app} does not run. fedbus calls only the ClientApp."
-    rounds = number_of(config.rounds, "rounds")
     if not isinstance(server.rounds, int):
-        yield f"The run has {rounds}, and the sources do not show how many the ServerApp has."
-    elif server.rounds != config.rounds:
-        yield f"The run has {rounds}, and the ServerApp has {server.rounds}: set `rounds={server.rounds}`."
+        yield f"The run has {number_of(config.rounds, 'rounds')}, and the sources do not show how many the app has."
     yield from _strategy_notices(config, server)
     yield from _argument_notices(config, server)
     for function, sent in server.configs.items():
@@ -78,16 +56,14 @@ def _strategy_notices(config: RunConfig, server: ServerSettings) -> Iterator[str
     if not server.strategies:
         yield f"{uses}, and the ServerApp has none of Flower's strategies, so it may combine the updates differently."
     for name in dict.fromkeys(server.strategies):
-        counterpart = _COUNTERPARTS.get(name)
+        counterpart = COUNTERPARTS.get(name)
         if name in server.own_strategies:
             yield (
                 f"{uses}, and the ServerApp has its own strategy {name}; see docs/research/strategies.md to write one."
             )
         elif counterpart is None:
             yield f"{uses}, and leaves out the ServerApp's {name}."
-        elif counterpart != config.strategy:
-            yield f"{uses}, and the ServerApp uses {name}: the closest is `strategy={counterpart}`."
-        elif counterpart != "fedavg":
+        elif counterpart == config.strategy != "fedavg":
             yield (
                 f"{uses}, whose settings and defaults are not those of Flower's {name}; "
                 "see docs/research/strategies.md."
@@ -114,22 +90,12 @@ def _argument_notices(config: RunConfig, server: ServerSettings) -> Iterator[str
 
 
 def _config_notices(params: Mapping[str, Any], function: str, sent: Any) -> Iterator[str]:
-    """Compare the run's params with the config that the ServerApp sends to a function of the client."""
-    sends = f"the run sends only {_ROUND_KEY} and its `params`, which are the same in each round"
+    """Name the part of a function's config that the run cannot take over from the ServerApp."""
+    sends = f"the run sends only {ROUND_KEY} and its `params`, which are the same in each round and function"
     if sent is COMPUTED:
         yield f"The ServerApp computes a config for {function}, and {sends}."
-        return
-    computed = []
-    for key, value in sent.items():
-        if key == _ROUND_KEY:
-            continue
-        if not _is_plain(value):
-            computed.append(str(key))
-        elif params.get(key) != value:
-            ours = f"has {key}={params[key]}" if key in params else "lacks it"
-            yield f"The ServerApp sends {key}={value} to {function}, and the run {ours}: pass --param {key}={value}."
-    if computed:
-        yield f"The ServerApp computes {', '.join(computed)} for the config of {function}, and {sends}."
+    elif others := [str(key) for key in sent if key != ROUND_KEY and key not in params]:
+        yield f"The ServerApp computes {', '.join(others)} for the config of {function}, and {sends}."
 
 
 def _param_notices(config: RunConfig, source: Source, server: ServerSettings, text: str) -> Iterator[str]:
@@ -167,9 +133,5 @@ def _client_notices(config: RunConfig, text: str) -> Iterator[str]:
         yield f"Unlike Flower, a round may change a value, such as a running variance, by at most {bound:.0f}."
 
 
-def _is_plain(value: Any) -> bool:
-    return isinstance(value, bool | int | float | str)
-
-
 def _setting(name: str, value: Any) -> str:
-    return f"{name}={value}" if _is_plain(value) else name
+    return f"{name}={value}" if is_plain(value) else name

@@ -5,13 +5,16 @@ The code *has its own model* if its function ``initial``, or the file ``sources.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 
 from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.tools.own_code.app_check import check_app
+from fedbus.tools.own_code.server_app import read_server
 from fedbus.tools.own_code.source import FLOWER, Source
 from fedbus.tools.starting.request import RunRequest
 
@@ -52,6 +55,8 @@ def with_code_settings(request: RunRequest, source: Source) -> RunRequest:
         OwnCodeError: the code is a Flower app that works only with its ServerApp.
     """
     check_app(source)
+    if source.server_app:
+        request = request.with_defaults(*_as_server_app(request, source))
     request = request.with_defaults(fields.TRAIN_ON.to("all"), fields.EPOCHS.to(1))
     request = request.changed(fields.CODE_DIGEST.to(source.digest))
     if "initial" in source.functions or request.source(fields.INITIAL):
@@ -59,6 +64,16 @@ def with_code_settings(request: RunRequest, source: Source) -> RunRequest:
         request = request.with_defaults(fields.LEARNING_RATE.to(LEARNING_RATE))
         request = request.changed(fields.TASK_TYPE.to(OWN_CODE))
     return request
+
+
+def _as_server_app(request: RunRequest, source: Source) -> Iterator[Draft]:
+    """Yield the settings with which the run does what a Flower app's ServerApp would."""
+    server = read_server(source, request.draft.table(fields.PARAMS))
+    yield fields.PARAMS.to(server.constants())
+    if isinstance(server.rounds, int):
+        yield fields.ROUNDS.to(server.rounds)
+    if server.counterpart:
+        yield fields.STRATEGY.to(server.counterpart)
 
 
 def has_own_model(request: RunRequest) -> bool:

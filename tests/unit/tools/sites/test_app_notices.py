@@ -6,8 +6,11 @@ import numpy as np
 import pytest
 
 import fedbus
+from fedbus.agents.core.schemas import fields
 from fedbus.tools.own_code.source import read_source
 from fedbus.tools.run_control.code_notices import code_notices
+from fedbus.tools.starting.code_settings import with_code_settings
+from fedbus.tools.starting.request import ARGUMENTS, RunRequest
 from tests.support.builders import config
 
 PROJECT = """
@@ -70,15 +73,12 @@ def test_a_run_that_equals_the_app_names_only_the_server_app(tmp_path):
 @pytest.mark.parametrize(
     ("app", "settings", "expected"),
     [
-        ({}, {"params": {"num-server-rounds": 5}}, "has 3 rounds, and the ServerApp has 5"),
-        ({}, {"params": {"learning-rate": 0.2, "lr": 0.1}}, "sends lr=0.2 to train, and the run has lr=0.1"),
         ({}, {"equal_weights": True}, "the same weight"),
         ({"strategy": "FedAdam"}, {"strategy": "fedadam"}, "not those of Flower's FedAdam"),
         ({"strategy": "QFedAvg"}, {}, "leaves out the ServerApp's QFedAvg"),
-        ({"strategy": "FedProx", "arguments": "proximal_mu=0.3"}, {}, "--param proximal_mu=0.3"),
+        ({"arguments": "evaluate_config={'lr': 2}"}, {}, "computes lr for the config of evaluate"),
         ({"arguments": "fraction_train=context.run_config['fraction-train']"}, {}, "the fraction 0.5"),
         ({"arguments": "weighted_by_key='tokens'"}, {}, "weighted_by_key=tokens"),
-        ({"server": LEGACY}, {}, "the ServerApp has 7"),
         ({"server": LEGACY}, {}, "its own strategy Mine"),
         ({"server": LEGACY}, {}, "leaves out the ServerApp's DifferentialPrivacyServerSideFixedClipping"),
         ({"server": LEGACY}, {}, "computes current_round for the config of train"),
@@ -89,6 +89,28 @@ def test_a_run_that_equals_the_app_names_only_the_server_app(tmp_path):
 )
 def test_each_difference_is_named(tmp_path, app, settings, expected):
     assert expected in "\n".join(notices(app_with(tmp_path, **app), **settings))
+
+
+@pytest.mark.parametrize(
+    ("app", "chosen", "expected"),
+    [
+        ({}, {}, (3, "fedavg", {"lr": 0.1})),
+        (
+            {"strategy": "FedMedian"},
+            {"params": {"num-server-rounds": 5}},
+            (5, "median", {"num-server-rounds": 5, "lr": 0.1}),
+        ),
+        ({}, {"params": {"learning-rate": 0.2}}, (3, "fedavg", {"learning-rate": 0.2, "lr": 0.2})),
+        ({"strategy": "FedAdam"}, {"rounds": 9, "strategy": "fedavg", "params": {"lr": 1}}, (9, "fedavg", {"lr": 1})),
+        ({"strategy": "FedProx", "arguments": "proximal_mu=0.3"}, {}, (3, "fedavg", {"lr": 0.1, "proximal_mu": 0.3})),
+        ({"arguments": "evaluate_config={'lr': 2, 'local-epochs': 4}"}, {}, (3, "fedavg", {})),
+        ({"server": LEGACY}, {}, (7, None, {})),
+    ],
+)
+def test_a_run_does_what_the_server_app_would_unless_told_otherwise(tmp_path, app, chosen, expected):
+    request = RunRequest.from_settings(chosen, ARGUMENTS)
+    draft = with_code_settings(request, read_source(app_with(tmp_path, **app))).draft
+    assert (draft.get(fields.ROUNDS), draft.get(fields.STRATEGY), draft.table(fields.PARAMS)) == expected
 
 
 @pytest.fixture(params=["sites", "data"])
@@ -103,7 +125,7 @@ def start(request, tmp_path):
 def test_runs_at_sites_and_simulations_print_the_differences(tmp_path, start, caplog):
     with pytest.raises(fedbus.FedbusError, match="import failed"):
         start(app_with(tmp_path, strategy="FedAdam"), rounds=10, params={"local_epochs": 5})
-    for text in ("does not run", "has 10 rounds, and the ServerApp has 3", "uses FedAdam", "mean local-epochs?"):
+    for text in ("does not run", "uses fedadam", "mean local-epochs?"):
         assert text in caplog.text
 
 
