@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
-import logging
 import re
-from collections.abc import Iterable
 from urllib.parse import urlsplit
 
 from fedbus.agents.runtime.network import is_loopback
 
-log = logging.getLogger(__name__)
 EVERY_ORIGIN = "*"
 """Stands for all origins."""
 OPAQUE_ORIGIN = "null"
@@ -22,17 +19,6 @@ _NO_PAGES = ("ws", "wss", "file")
 MAX_ORIGIN = 267
 """Characters of an origin with the longest host name that DNS allows."""
 _NAME = re.compile(r"[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
-
-
-def usable_origins(entries: Iterable[str]) -> set[str]:
-    """Return the origins of these entries. An invalid one is only logged, because earlier versions accepted it."""
-    origins = set()
-    for entry in entries:
-        try:
-            origins.add(as_origin(entry))
-        except ValueError as error:
-            log.warning("ignoring an entry of FEDBUS_GATEWAY_ORIGINS: %s", error)
-    return origins
 
 
 def as_origin(text: str) -> str:

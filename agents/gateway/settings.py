@@ -6,11 +6,13 @@ The descriptions appear in ``docs/reference/settings.md``, and their links are r
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Annotated
 
-from pydantic import AliasChoices, Field, SecretStr
+from pydantic import AfterValidator, AliasChoices, Field, SecretStr
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from fedbus.agents.core.client_protocol.limits import BAN_S, Limits
+from fedbus.agents.gateway.origins import as_origin
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT
 from fedbus.agents.runtime.settings import TextList
@@ -42,7 +44,7 @@ class GatewaySettings(BaseSettings, Limits):
         "dashboard. Leave it unset if [third parties](../operate/security.md#gateways-for-third-party-clients) "
         "reach the gateway",
     )
-    origins: TextList = Field(
+    origins: Annotated[TextList, AfterValidator(lambda entries: tuple(map(as_origin, entries)))] = Field(
         default=(),
         description="[other sites](../browsers/publish.md#pages-of-other-sites) whose pages may take part with any "
         "token, separated by commas, such as `https://shop.example`; `*`: all, but only while clients need a token",

@@ -29,7 +29,6 @@ from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket, WrongTokens
 from fedbus.agents.core.client_protocol.rights import Kind, RunScope, knows
 from fedbus.agents.core.schemas.events import MAX_PROCESS_ID
-from fedbus.agents.gateway.origins import usable_origins
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.cross_origin import TOKEN_ORIGIN, OriginRule, how_to_admit
 from fedbus.agents.gateway.transport.uvicorn_protocols import abort_connection
@@ -82,7 +81,7 @@ class Access:
             operators_token=operators_token(operator_password) if operator_password else "",
             helpers_token=own_helpers_token(broker_password) if broker_password else "",
         )
-        self.origins = OriginRule(usable_origins(settings.origins), is_open=lambda: self.table.is_open)
+        self.origins = OriginRule(set(settings.origins), is_open=lambda: self.table.is_open)
         self._has_no_join_token = not join_token
         self._failures = WrongTokens(settings.max_failures)
         self._lookups = TokenBucket(LOOKUPS_PER_S)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import shlex
 from collections.abc import Sequence
 from itertools import islice
@@ -10,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.bus.process.installation import import_package
+from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.tracked_values import round_metrics, time_of
@@ -17,7 +17,6 @@ from fedbus.tools.views.run import RunView
 
 EXTRA = "fedbus[tensorboard]"
 CONFIG_TAG = "config"
-log = logging.getLogger(__name__)
 
 
 class Export:
@@ -35,13 +34,12 @@ class Export:
 
     def begin(self, view: RunView) -> None:
         """Remove the file of an earlier export, and write the config."""
-        others = [old for old in self._folder.glob("events.out.tfevents.*") if not self._remove_earlier(old, view)]
-        if others:
-            log.warning(
-                "%s has event files that this run's exports did not write; TensorBoard mixes them with this run",
-                self._folder,
-                extra={"run": self._run},
-            )
+        earlier = sorted(self._folder.glob("events.out.tfevents.*"))
+        for file in earlier:
+            if not self._is_of_run(file, view):
+                raise OutputTakenError(f"TensorBoard would mix this run with {file}, which no export of it wrote")
+        for file in earlier:
+            file.unlink()
         self._writer = self._writers.EventFileWriter(str(self._folder))
         rows = [f"| {name} | {value} |" for name, value in settings(view).items()]
         text = "\n".join(["| setting | value |", "| --- | --- |", *rows])
@@ -60,11 +58,8 @@ class Export:
         """Close the file."""
         self._writer.close()
 
-    def _remove_earlier(self, file: Path, view: RunView) -> bool:
-        """Remove the file if it begins with a config that has the run's start time, as exports of this run do.
-
-        Return whether it was removed.
-        """
+    def _is_of_run(self, file: Path, view: RunView) -> bool:
+        """Return whether the file begins with a config that has the run's start time, as exports of this run do."""
         assert view.started_at is not None
         if not file.is_file():
             return False
@@ -77,10 +72,7 @@ class Export:
         start = view.started_at.timestamp()
         at_start = [event for event in first if event.wall_time == start]
         tags = [value.tag for event in at_start for value in event.summary.value]
-        if CONFIG_TAG not in tags:
-            return False
-        file.unlink()
-        return True
+        return CONFIG_TAG in tags
 
     def _add(self, summary: Any, step: int, time: Any) -> None:
         self._writer.add_event(self._events.Event(wall_time=time.timestamp(), step=step, summary=summary))

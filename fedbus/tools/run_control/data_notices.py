@@ -1,6 +1,6 @@
 """Warn the person who starts a run if the run will change, leave out or share some of their data.
 
-Such cases are unused rows, label noise, and extra files that their own training code opens. The sample that is bundled
+Such cases are unused rows, and extra files that their own training code opens. The sample that is bundled
 with fedbus needs no such warnings.
 """
 
@@ -13,7 +13,6 @@ from contextlib import suppress
 from fedbus.agents.core.labels.image_size import small_images_warning
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
 from fedbus.agents.runtime.location import SEEN_BY_EDGES, read_edge
 from fedbus.artifacts.task_type_names import OWN_CODE
@@ -103,15 +102,8 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
         if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
             lines.append("The models are evaluated on the bundled sample; `sources.held_out` names your own.")
         warnings = [DataNotice(line, is_warning=True) for line in lines if line]
-        return [*warnings, *_label_and_edge_notices(config, has_edges=bool(edges))]
+        return [*warnings, *edge_notices(has_edges=bool(edges))]
     return []
-
-
-def stored_data_notices(config: RunConfig, dataset: RunDataset) -> list[Notice]:
-    """Return the notices of a run that reuses a stored dataset. That dataset has no record of unused examples."""
-    # A stored dataset does not name its source, so the sample is recognised by its classes.
-    is_own = dataset.has_edges or dataset.classes != manifest_in(DEFAULT_HELD_OUT_DATA).classes
-    return _label_and_edge_notices(config, dataset.has_edges) if is_own else []
 
 
 def _skipped_in(sources: RunSources) -> str:
@@ -128,12 +120,6 @@ def _skipped_in(sources: RunSources) -> str:
     )
 
 
-def _label_and_edge_notices(config: RunConfig, has_edges: bool) -> list[Notice]:
-    """Return the warnings that edges can read other users' labels and updates, and that labels get noise."""
-    notices: list[Notice] = [DataNotice(SEEN_BY_EDGES, is_warning=True)] if has_edges else []
-    rate = config.labelling.error_rate
-    # The provider "truth" takes the labels from the dataset, and falsifies this share of them on purpose.
-    if config.labelling.provider == "truth" and rate:
-        text = f"The run replaces {100 * rate:.3g}% of the labels by wrong ones; `labelling.error_rate=0`"
-        notices.append(DataNotice(f"{text} keeps them.", is_warning=True))
-    return notices
+def edge_notices(*, has_edges: bool) -> list[Notice]:
+    """Return the warning that edges can read other users' labels and updates."""
+    return [DataNotice(SEEN_BY_EDGES, is_warning=True)] if has_edges else []

@@ -18,7 +18,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects
 from fedbus.tools.own_code.source import read_source
 from fedbus.tools.run_control.code_notices import code_notices
-from fedbus.tools.run_control.data_notices import DataNotice, data_notices, stored_data_notices
+from fedbus.tools.run_control.data_notices import DataNotice, data_notices, edge_notices
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources
 from fedbus.tools.run_control.storage_notices import storage_notices
@@ -49,7 +49,7 @@ async def start_notices(
             return []
         parameters, dataset = facts
         has_edges = dataset.has_edges
-        notices = stored_data_notices(config, dataset)
+        notices = edge_notices(has_edges=has_edges)
     elif isinstance(sources, SiteSources):
         # The examples stay at sites or with the visitors of a website, so there are no data to inspect.
         parameters = sources.manifest.trainable_count

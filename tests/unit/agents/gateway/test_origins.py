@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
-from fedbus.agents.gateway.origins import as_origin, page_origin, usable_origins
+from fedbus.agents.gateway.origins import as_origin, page_origin
+from fedbus.agents.gateway.settings import GatewaySettings
 
 
 @pytest.mark.parametrize(
@@ -45,9 +48,9 @@ def test_an_address_becomes_the_origin_that_browsers_send(written: str, origin: 
         "http://[",
     ],
 )
-def test_other_entries_are_ignored_with_a_warning(written: str, caplog: pytest.LogCaptureFixture) -> None:
-    assert usable_origins(["https://good.example", written]) == {"https://good.example"}
-    assert f"FEDBUS_GATEWAY_ORIGINS: {written!r} is " in caplog.text
+def test_other_entries_are_refused(written: str) -> None:
+    with pytest.raises(ValueError, match=re.escape(f"{written!r} is ")):
+        GatewaySettings(origins=["https://good.example", written])
 
 
 @pytest.mark.parametrize(

@@ -98,4 +98,5 @@ def test_a_list_can_be_written_with_commas_or_as_json(
     monkeypatch.setenv("FEDBUS_GATEWAY_HOSTS", value)
     monkeypatch.setenv("FEDBUS_GATEWAY_ORIGINS", value)
     settings = GatewaySettings()
-    assert settings.hosts == settings.origins == hosts
+    assert settings.hosts == hosts
+    assert settings.origins == tuple(f"https://{host}" for host in hosts)

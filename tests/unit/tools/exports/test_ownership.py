@@ -47,22 +47,20 @@ def test_tables_of_an_earlier_run_of_the_same_name_are_replaced(
 
 
 @foreign
-def test_tensorboard_keeps_event_files_that_do_not_belong_to_this_run(
-    recorded_run: RecordingContent, tmp_path: Path, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("other", ["run", "program", "text"])
+def test_tensorboard_mixes_no_other_event_file_into_a_run(
+    other: str, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     writers = pytest.importorskip("tensorboard.summary.writer.event_file_writer")
-    export("tensorboard", view_of(recorded_run, "shop", DAY), tmp_path)
-    writers.EventFileWriter(str(tmp_path / "shop"), filename_suffix=".mine").close()
-    (tmp_path / "shop" / "events.out.tfevents.folder").mkdir()
-    (tmp_path / "shop" / "events.out.tfevents.text").write_text("notes")
-    others = content(tmp_path)
-    for _ in range(2):
-        caplog.clear()
+    export("tensorboard", view_of(recorded_run, "shop", DAY if other == "run" else timedelta()), tmp_path)
+    if other == "program":
+        writers.EventFileWriter(str(tmp_path / "shop"), filename_suffix=".mine").close()
+    if other == "text":
+        (tmp_path / "shop" / "events.out.tfevents.text").write_text("notes")
+    before = content(tmp_path)
+    with pytest.raises(OutputTakenError, match="TensorBoard would mix"):
         export("tensorboard", view_of(recorded_run, "shop"), tmp_path)
-        assert "TensorBoard mixes them" in caplog.text
-    after = content(tmp_path)
-    assert others.items() <= after.items()
-    assert len(after) == len(others) + 1
+    assert content(tmp_path) == before
 
 
 @pytest.mark.large

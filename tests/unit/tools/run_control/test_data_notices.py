@@ -32,7 +32,6 @@ from fedbus.tools.run_control.run_sources import RunSources, objects_of
 from fedbus.tools.run_control.start_notices import start_notices
 
 UNUSED = "The run uses 6 of the 30 training examples of mine"
-NOISE = "The run replaces 10% of the labels by wrong ones; `labelling.error_rate=0` keeps them."
 
 
 def said(**settings: Any) -> list[str]:
@@ -71,7 +70,7 @@ def site(own: Path, tmp_path: Path) -> str:
     [
         ("ab" * 6, "", (3, 4, "iid"), None),
         ("ab" * 6, "", (2, 2, "in-order"), "4 of the 12 training examples of rows; to use more, set --examples 6."),
-        ("ab" * 6, "", (5, 2, "shards:2"), "10 of the 12 training examples of rows; to use more, change --users and"),
+        ("ab" * 6, "", (5, 2, "shards:2"), "10 of the 12 training examples of rows; to use more, set --examples 3."),
         ("aaaabc", "", (2, 2, "in-order"), "4 of the 6 training examples of rows, and none with the label b, c;"),
         ("aabbcc", "", (2, 3, "label-quantity:1"), "4 of the 6 training examples of rows, and none with the label c;"),
         ("aaaaaa", "xxxyyz", (3, 3, "by-user"), None),
@@ -92,8 +91,7 @@ def test_unused_examples_and_classes_are_counted(
 
 def test_thousands_of_owners_share_the_users(tmp_path: Path) -> None:
     data = table(tmp_path, "ab" * 600, [f"patient {at}" for at in range(1200)])
-    (line,) = said(users=100, examples_per_user=1, sources={"data": data, "partition": "by-user"})
-    assert as_options(line).endswith("set --partition by-user:12, --users 100 and --examples 12.")
+    assert said(sources={"data": data}) == []
     assert said(users=100, examples_per_user=12, sources={"data": data, "partition": "by-user:12"}) == []
 
 
@@ -108,12 +106,6 @@ def test_rows_that_the_preparation_skipped_are_counted(tmp_path: Path) -> None:
 def test_the_sample_has_wrong_labels_and_no_notice() -> None:
     assert resolve_settings({"users": 3}, Path()).config.labelling.error_rate == 0.05
     assert said(users=3) == []
-
-
-def test_wrong_labels_in_own_data_are_reported(own: Path) -> None:
-    settings = {"users": 3, "examples_per_user": 10, "sources": {"data": own}}
-    assert said(**settings) == []
-    assert said(**settings, labelling={"error_rate": 0.1}) == [NOISE]
 
 
 @pytest.mark.parametrize("users", [2, 5], ids=["sites alone", "with the sample"])
@@ -145,8 +137,9 @@ async def test_stored_data_get_no_wrong_labels_unless_an_earlier_run_had_them(si
         resolve_settings({"users": 2, "objects": objects_of(at_edge).model_dump()}, Path()).config.labelling.error_rate
         == 0
     )
-    for started, expected in ((at_edge, [SEEN_BY_EDGES, NOISE]), (await start("sample"), [])):
+    for started, expected in ((at_edge, [SEEN_BY_EDGES]), (await start("sample"), [])):
         file = (await successor_of(bus, started, 0, {})).prepared
+        assert file.config.labelling.error_rate == 0.1
         assert [notice.text for notice in await start_notices(file, bus.objects)] == expected
 
 
@@ -173,7 +166,7 @@ def test_a_sweep_prints_each_notice_once(own: Path, tmp_path: Path) -> None:
     base = f"users = 2\nexamples_per_user = 3\nsources.data = '{own}'"
     file.write_text(f"seeds = 2\n{base}\n[grid]\n'labelling.error_rate' = [0, 0.1]")
     output = CliRunner().invoke(app, ["sweep", str(file), "--dry-run"]).output
-    assert output.count(UNUSED) == output.count(NOISE) == output.count(f"0.1: {NOISE}") == 1
+    assert output.count(UNUSED) == 1
 
 
 def test_a_program_logs_the_notice(own: Path, caplog: pytest.LogCaptureFixture) -> None:
