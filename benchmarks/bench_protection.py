@@ -84,7 +84,7 @@ async def run_once(bus: Bus, run: str, users: int, *, is_protected: bool) -> lis
         "examples_per_user": min(EXAMPLES, len(load_dataset(DEFAULT_USERS_DATA).labels) // users),
         "rounds": ROUNDS.get(users, 2),
         "training": {"select": "all"},
-        "protection": is_protected and {"helpers": (OWN_HELPER, OTHER_HELPER), "force": True},
+        "protection": is_protected and {"helpers": (OWN_HELPER, OTHER_HELPER), "noise": 0.5, "force": True},
     }
     await start_run(bus, run, resolve_settings(settings, Path()).config, RunSources())
     await bus.publish(RoundStarted(run=run, round=1))

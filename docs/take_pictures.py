@@ -74,7 +74,7 @@ STREET = ("--name", "street", "--users", "100", "--rounds", "1000", "--seed", "7
 CLINIC = ("--name", "clinic", "--users", "100", "--epsilon", "8", "--helper", "own", "--helper", "north")
 
 LEAK = ("--artifacts", "perceptron", "--users", "10", "--examples", "2", "--rounds", "1", "--include", "all")
-LEAKS = {"leak": ("--name", "plain"), "leak_protected": ("--name", "protected", "--protect", "--force")}
+LEAKS = {"leak": ("--name", "plain"), "leak_protected": ("--name", "protected", "--noise", "0.5", "--force")}
 """Options of the simulations that ``fedbus audit-privacy`` draws."""
 
 OWN = ("trouser", "sneaker", "bag", "coat", "ankle boot")

@@ -327,7 +327,7 @@ async def test_a_protected_run_gets_own_examples_as_often_as_its_terms_allow_and
     school: School, chromium: Browser
 ) -> None:
     token = await school.start(
-        "noisy", users=20, rounds=4, fraction=0.5, protection={"helpers": HELPERS, "force": True}
+        "noisy", users=20, rounds=4, fraction=0.5, protection={"helpers": HELPERS, "noise": 0.5, "force": True}
     )
     async with school.helpers(), tab(school, chromium, token) as page:
         await page.do(USE)

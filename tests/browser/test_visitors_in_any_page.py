@@ -223,7 +223,7 @@ async def test_a_page_loads_the_model_of_any_run(school: School, chromium: Brows
 
 @pytest.mark.large
 async def test_a_protected_run_gets_no_counts_and_ends_with_the_budget(school: School, chromium: Browser) -> None:
-    protection = {"helpers": HELPERS, "max_participations": 2, "force": True}
+    protection = {"helpers": HELPERS, "max_participations": 2, "noise": 0.5, "force": True}
     async with school.helpers():
         first = await start(school, "hidden", 10, protection=protection)
         others = [Scripted(first.url, first.token, f"other-{at}") for at in range(9)]

@@ -9,7 +9,13 @@ from fedbus.agents.core.rounds.kinds import learning_of, population_of
 from fedbus.agents.core.rounds.privacy_budget import largest_clip_norm
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fields import field, field_in
-from fedbus.agents.core.schemas.protection import MAX_NOISE, MIN_CLIP_NORM, ProtectionSpec
+from fedbus.agents.core.schemas.protection import (
+    DEFAULT_EPSILON,
+    DEFAULT_NOISE,
+    MAX_NOISE,
+    MIN_CLIP_NORM,
+    ProtectionSpec,
+)
 from fedbus.agents.core.schemas.run_config import Conflict, RunConfig
 from fedbus.agents.core.strategies.accumulators import RunningMean
 from fedbus.agents.core.strategies.registry import AnyStrategy
@@ -56,6 +62,14 @@ def _conflicts(config: RunConfig, spec: ProtectionSpec, strategy: AnyStrategy, k
         yield from _impossible_norm(config)
 
 
+def with_default_budget(config: RunConfig) -> RunConfig:
+    """Return the config of a new run with the default ε, if it is protected and names neither ε nor noise."""
+    spec = config.protection
+    if spec is None or spec.epsilon is not None or spec.noise is not None:
+        return config
+    return config.model_copy(update={"protection": spec.model_copy(update={"epsilon": DEFAULT_EPSILON})})
+
+
 def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
     """Return an earlier run's settings with changes, which can switch its protection off or give it another ε.
 
@@ -63,6 +77,9 @@ def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
     """
     if not earlier.is_on(PROTECTION):
         return earlier.changed(changes)
+    if earlier.get(_EPSILON) is None and earlier.get(_NOISE) is None:
+        # A stored run keeps its noise, instead of getting the default budget of new runs.
+        earlier = earlier.changed(_NOISE.to(DEFAULT_NOISE))
     if changes.written(PROTECTION) is True:
         # As a table, the change is merged with the earlier settings of the protection instead of replacing them.
         changes = changes.changed(_ENABLED.to(True))

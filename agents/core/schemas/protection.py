@@ -21,12 +21,14 @@ MAX_HELPERS = 8
 DEFAULT_MIN_USERS = 10
 """Fewest users in a sum. Stored runs depend on this default and on the next three, so none may change."""
 DEFAULT_NOISE = 0.5
-"""Noise multiplier of a run without a budget."""
+"""Noise multiplier of a stored run that states neither noise nor a budget."""
 DEFAULT_CLIP_NORM = 0.3
 """L2 norm to which clients clip by default. It errs on the small side, which only slows learning down. The noise grows
 with the norm, so a norm that is too large ruins the model."""
 DEFAULT_DELTA = 1e-5
 """The δ of (ε, δ)-differential privacy."""
+DEFAULT_EPSILON = 8.0
+"""Budget of a new run that names neither noise nor a budget. It is a formal promise, under which models still learn."""
 FEWEST_MASKED_SITES = 3
 """The ``min_users`` that the setting ``masked`` implies. Of two sites, each could subtract its own update from the sum
 and get the other's."""
@@ -85,6 +87,7 @@ class ProtectionSpec(Frozen):
         label="Privacy budget ε",
         ge=0.01,
         le=1_000,
+        default_text=f"{DEFAULT_EPSILON:g}, unless --noise is set",
     )
     delta: float = setting(
         DEFAULT_DELTA,
@@ -98,7 +101,7 @@ class ProtectionSpec(Frozen):
         "Noise multiplier: the standard deviation of each helper's noise, divided by the largest norm of an update.",
         ge=0,
         le=MAX_NOISE,
-        default_text=f"what --epsilon needs, or else {DEFAULT_NOISE}",
+        default_text="what --epsilon needs",
     )
     max_participations: int | None = setting(
         None,

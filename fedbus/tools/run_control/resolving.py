@@ -15,6 +15,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.rounds.defences import default_outlier_factor
 from fedbus.agents.core.rounds.kinds import learning_of
+from fedbus.agents.core.rounds.protected_settings import with_default_budget
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
@@ -119,7 +120,7 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
         draft = draft.changed(defaults)
         note = describe_defaults(manifest, defaults)
 
-    config = _validated(draft)
+    config = with_default_budget(_validated(draft))
 
     # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, at
     # edges, or with real users.

@@ -70,12 +70,9 @@ class RunWithVisitors(RunKind):
         return replace(run, sources=self._with_examples(request, SiteSources(artifacts, manifest, data_format)))
 
     def _advise(self, request: RunRequest) -> None:
-        """Suggest settings that would improve the run. ``OPTION`` is the text of the setting for class sums."""
-        note = self._listener.note
-        if _has_class_sums(request) and not request.source(fields.TRUSTED):
-            note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
+        """Suggest a setting that would improve the run. ``OPTION`` is the text of the setting for class sums."""
         if fields.CLASSES in request.draft and fields.STRATEGY not in request.draft:
-            note(f"{OPTION} would learn new classes from far fewer labels")
+            self._listener.note(f"{OPTION} would learn new classes from far fewer labels")
 
     def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
         """Return the request with the training settings that are recommended for its model, and report each one."""

@@ -11,7 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 import fedbus
-from fedbus.agents.core.privacy.accounting import noise_share
+from fedbus.agents.core.privacy.accounting import noise_share, terms_of
 from fedbus.agents.core.privacy.masks import MAX_PARAMETERS
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
 from fedbus.agents.core.rounds.protection_notices import (
@@ -22,6 +22,7 @@ from fedbus.agents.core.rounds.protection_notices import (
     protection_notices,
 )
 from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.interface import put_document
@@ -34,7 +35,7 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.dashboard.settings_form import as_command, read_form
 from fedbus.tools.run_control.inheritance import merge_settings
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check
 from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
@@ -55,6 +56,23 @@ def config(users: int = 1_000, rounds: int = 10, **protection: Any) -> RunConfig
 def warnings_of(run: RunConfig, parameters: int = PARAMETERS, earlier: RunConfig | None = None) -> str:
     notices = protection_notices(run, parameters, is_simulated=True, earlier=earlier)
     return "\n".join(notice.text for notice in notices if notice.is_warning)
+
+
+@pytest.mark.parametrize("rounds", [1, 10, 200])
+def test_protection_alone_is_not_weak_and_is_refused_if_the_run_cannot_learn(rounds: int) -> None:
+    run = config(100, rounds, enabled=True)
+    assert 7.9 < terms_of(run).epsilon <= 8
+    assert warnings_of(run) == ""
+    with pytest.raises(NoiseTooStrongError) as refusal:
+        check_protected_start(config(10, rounds, enabled=True), PARAMETERS)
+    assert "57 users" in refusal.value.hint
+
+
+def test_a_stored_run_without_a_budget_keeps_its_noise_when_it_is_continued() -> None:
+    stored = config(enabled=True).model_copy(update={"protection": ProtectionSpec(enabled=True)})
+    continued = resolve_and_check(Draft(), earlier=stored).config
+    assert terms_of(continued) == terms_of(stored)
+    assert terms_of(stored).noise == 0.5
 
 
 def test_a_sound_run_gets_its_terms_and_no_warning() -> None:
@@ -78,7 +96,7 @@ def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
     ("protection", "earlier", "warning"),
     [
         ({"noise": 0}, None, "Without differential privacy"),
-        ({}, None, "too weak for a formal promise"),
+        ({"noise": 0.5}, None, "too weak for a formal promise"),
         ({"epsilon": 8, "delta": 0.001}, None, "use `protection.delta=1e-04`"),
         ({"epsilon": 9.5, "delta": 0.0005}, None, "Clients judge ε at δ = 1e-05. There it is 11."),
         ({"epsilon": 8, "noise": 1.1}, None, "stop after round 3 of 10"),
