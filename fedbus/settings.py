@@ -61,8 +61,8 @@ class RunSettings(TypedDict, total=False):
     """Task type: image-classification, or another one of agents/core/learning/task_types. Default: that of the
     artifacts."""
     strategy: str | type[Strategy[Any]]
-    """Aggregation strategy, which combines updates into a model. fedavg averages them. For new classes of texts or
-    photos, class-sums learns much faster. Default: fedavg."""
+    """Aggregation strategy, which combines updates into a model. fedavg averages them. A new head on a frozen backbone
+    gets class-sums instead, unless other settings need training steps. Default: fedavg."""
     strategy_settings: Mapping[str, object]
     """Settings of the strategy. The others keep their defaults."""
     max_update_norm: float | None
@@ -114,6 +114,11 @@ class RunSettings(TypedDict, total=False):
     share_min_count: int | None
     """With secure aggregation, this minimum of rows applies to the total of an analysis plan or fit. It replaces the
     own minimum of each site that has agreed to that."""
+    outlier_factor: float | None
+    """A round leaves out updates whose L2 norm exceeds this multiple of its usual norm. 0: never. Default: 2.5, in
+    rounds of at least 5 updates, or 10 at sites and with own code."""
+    earlier_norm: float | None
+    """The largest usual norm of the run that this one continues, divided by its learning rate."""
     sources: SourcesSettings
     """Files with the data and the model. Default: artifacts=None data=None model=None held_out=None
     partition='in-order' sites=() like=None plan=None code=None initial=None python=None classes=() trusted=None."""
@@ -189,13 +194,11 @@ class PrepareOptions(TypedDict, total=False):
     licence: str | None
     """Licence of the data."""
     split: Literal["by-user", "within-users"] | None
-    """What a fraction holds out if the data name users: whole users, or some examples of every user. Default: by-user
-    with at least 5 users."""
+    """What is held out if the data name users or persons: whole ones, or some examples of each. Default: by-user with
+    at least 5 users."""
     latest: str | None
     """Column with dates or times, of which a fraction holds out the latest. 'row' holds out the last examples of each
     user, or of each class if the source is sorted by class."""
-    distinct: bool | None
-    """Keep one of all examples with the same values and label."""
     classes_from: int | str | None
     """Level of the folders that are the classes: 1 for those directly below the source. 1+2 joins the names on two
     levels. Default: detected."""
@@ -210,8 +213,6 @@ class PrepareOptions(TypedDict, total=False):
     """Column to leave out, name of folders of images, or pattern of their files such as '*_mask*'."""
     standardise: bool | None
     """Scale each column of numbers to mean 0 and standard deviation 1. Default: yes without --artifacts."""
-    gaps: Literal["skip", "fill"] | None
-    """Rows with missing numbers: skip them, or impute the mean of the column. Default: skip."""
     gap_code: Sequence[str] | None
     """Number that stands for a missing value: -9 in all inputs, or pressure=0 in one column."""
     predict: Literal["classes", "quantity"] | None
@@ -224,6 +225,8 @@ class PrepareOptions(TypedDict, total=False):
     """Decimal sign of the numbers. Default: the one that they show."""
     dates: Literal["day-first", "month-first"] | None
     """Order of dates such as 05/01/2024. Default: the one that they show."""
+    last_year: int | None
+    """Latest possible year of dates with two-digit years. Default: they show it."""
     encoding: str | None
     """Encoding of the file, such as cp1250. Default: detected."""
     sheet: str | None
@@ -313,7 +316,8 @@ class TrainingSettings(TypedDict, total=False):
     learning_rate: float
     """Learning rate of the clients in round 1. Default: that of the artifacts."""
     learning_rate_decay: float
-    """Multiply the learning rate by this after every round. Default: 0.85."""
+    """Multiply the learning rate by this after every round. Default: 0.85 for up to 10 rounds; a longer run halves its
+    rate by its last round; 1 with visitors."""
     augmentation: AugmentationSettings
     """Ranges of the random changes to augmented copies."""
     encoding: str
@@ -377,12 +381,12 @@ class ProtectionSettings(TypedDict, total=False):
     """Fewest users whose sum the helpers reveal. Default: 10."""
     epsilon: float | None
     """Privacy budget ε of each user for the whole run; smaller is more private. It determines the noise, and the run
-    stops when it is spent."""
+    stops when it is spent. Default: 8, unless --noise is set."""
     delta: float
     """The δ of (ε, δ)-differential privacy. Keep it far below 1 / users. Default: 1e-05."""
     noise: float | None
     """Noise multiplier: the standard deviation of each helper's noise, divided by the largest norm of an update.
-    Default: what --epsilon needs, or else 0.5."""
+    Default: what --epsilon needs."""
     max_participations: int | None
     """Most rounds in which one user takes part. Default: what the rounds need, within the budget; 3 for visitors."""
     adaptive_clipping: bool

@@ -5,8 +5,8 @@ the same categories, units, dates and imputed values as in the training. To stay
 the types of columns that this table has. So it is put together from pieces of text.
 
 In the program, `encode(column, cell)` returns the model's input values for one cell. `column` is an entry of the
-schema's JSON file. Its "gap" replaces a missing cell, or is None if such rows are left out. The pieces share the
-program's global variables `number` (of the current row), `decimal` and `thousands` (the separators in numbers).
+schema's JSON file. Its "gap" replaces a missing cell. The pieces share the program's global variables `number` (of the
+current row), `decimal` and `thousands` (the separators in numbers).
 """
 
 from __future__ import annotations
@@ -124,16 +124,11 @@ for name in needed:
         sys.exit(f"{ROWS} needs the column {{name!r}}; it has {{reader.fieldnames}}"){notation}
 examples, row_numbers = [], []
 for number, row in enumerate(rows, 2):
-    if all(row[name].strip().lower() in GAPS for name in reader.fieldnames):
+    if not any(row[name].strip() for name in reader.fieldnames):
         print(f"row {{number}} is left out: it is empty")
         continue
-    values = {{column["name"]: read(column, row[column["name"]]) for column in columns}}
-    missing = [name for name, encoded in values.items() if None in encoded]
-    if missing:
-        print(f"row {{number}} is left out: no value in the column {{shown(missing[0])}}")
-    else:
-        row_numbers.append(number)
-        examples.append([value for encoded in values.values() for value in encoded])
+    row_numbers.append(number)
+    examples.append([value for column in columns for value in read(column, row[column["name"]])])
 examples = numpy.array(examples, "float32").reshape(-1, {len(schema.value_names)})
 """
 
@@ -148,7 +143,8 @@ def _encoding_code(schema: TableSchema) -> str:
         names = column["categories"]
         if cell not in names:
             key = re.sub(r"^(-?\d+)\.0+$", r"\1", cell).casefold().rstrip(".")  # 2.0 is 2, and Oslo. is oslo
-            cell = next((name for name in names if name.casefold().rstrip(".") == key), cell)
+            similar = [name for name in names if name.casefold().rstrip(".") == key]
+            cell = similar[0] if len(similar) == 1 else cell
         is_other = cell.lower() not in GAPS and cell not in names
         if is_other:
             warn(f"{shown(column['name'])} has the unknown word {cell!r}, which counts as other")

@@ -11,7 +11,7 @@ import torch
 from torch import nn
 
 from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, imputed_values
+from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, flagged_values
 from fedbus.data.tables.schema import DateColumn, NumberColumn, Scaling, TableSchema
 
 HIDDEN_WIDTH = 64
@@ -25,7 +25,7 @@ class TableFeatures(nn.Module):
     """Fixed features of the encoded rows of a table, from [n, values] to [n, width], in three parts.
 
     1. The asinh of each value. It hardly changes usual values, and keeps extreme ones from dominating a step.
-    2. For each value that can be missing, a flag for whether it was, because that often tells much about the label.
+    2. For each value that some rows lack, a flag for whether it is missing, which often tells much about the label.
        A missing value is recognised by the number that fills it, the column's mean, which a measurement rarely equals.
     3. With `has_bins`, overlapping triangular bins of each number. A weighted sum of them is a piecewise linear curve,
        which a hidden layer alone would take many more steps to learn.
@@ -43,7 +43,7 @@ class TableFeatures(nn.Module):
 
     def __init__(self, table: TableSchema, scaling: Scaling | None, *, has_bins: bool) -> None:
         super().__init__()
-        imputed_at = imputed_values(table, scaling)
+        imputed_at = flagged_values(table, scaling)
         binned = number_positions(table) if has_bins else []
         self.width = len(table.value_names) + len(imputed_at) + len(binned) * len(KNOTS)
         # The schema determines these tensors, so they are no weights of the model.

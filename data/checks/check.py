@@ -71,7 +71,7 @@ def check_site_table(parts: Sequence[Examples], contents: Contents, known: Perso
         contents: the site's whole table, also with the columns of `--without`.
         known: the persons of its rows.
     """
-    survey = Survey(parts, SourceOptions(gaps="fill"))
+    survey = Survey(parts, SourceOptions())
     persons = None
     findings: tuple[Finding, ...] = ()
     if _can_be_checked(parts):

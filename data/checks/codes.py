@@ -75,9 +75,6 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
     if not codes:
         return
     options = repeated("--gap-code", _option_values(codes, columns, survey.label))
-    if not survey.options.gaps:
-        # By default, rows with a missing value are skipped, which would lose all rows with a code.
-        options += ["--gaps", "fill"]
     # Codes among the inputs weaken a model, but only codes in the label falsify its score.
     is_in_label = any(code.column.name == survey.label for code in codes)
     evidence = _evidence(codes, clear_codes)

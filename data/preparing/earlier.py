@@ -12,6 +12,7 @@ from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_mani
 from fedbus.data.encodings import read_limited_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.schema_text import parse_table_schema
+from fedbus.data.tables.imputed_values import with_gaps
 from fedbus.data.tables.schema import Scaling, TableSchema
 
 
@@ -41,7 +42,8 @@ def read_earlier(path: Path) -> EarlierDataset:
     # Early versions of fedbus stored no schema for tables.
     if manifest.values is not None and manifest.table is None:
         raise PreparationError(f"{path} has no schema of a table", hint="prepare it again with this version of fedbus")
-    return EarlierDataset(manifest, manifest.table, manifest.scaling)
+    table = manifest.table and with_gaps(manifest.table, manifest.scaling)
+    return EarlierDataset(manifest, table, manifest.scaling)
 
 
 def _read_schema_file(path: Path) -> EarlierDataset:
@@ -59,4 +61,4 @@ def _read_schema_file(path: Path) -> EarlierDataset:
         )
     manifest_path = path.with_name(MANIFEST_NAME)
     manifest = read_manifest(manifest_path) if manifest_path.is_file() else None
-    return EarlierDataset(manifest, schema.table, schema.scaling)
+    return EarlierDataset(manifest, with_gaps(schema.table, schema.scaling), schema.scaling)

@@ -127,9 +127,6 @@ class SourceOptions:
     standardise: bool | None = _option(
         "Scale each column of numbers to mean 0 and standard deviation 1.", "yes without --artifacts", _TABLES
     )
-    gaps: Literal["skip", "fill"] | None = _option(
-        "Rows with missing numbers: skip them, or impute the mean of the column.", "skip", _TABLES
-    )
     gap_code: Sequence[str] = _option(
         "Number that stands for a missing value: -9 in all inputs, or pressure=0 in one column.",
         group=_TABLES,
@@ -148,6 +145,9 @@ class SourceOptions:
     decimal: Decimal | None = _option("Decimal sign of the numbers.", "the one that they show", _TABLES)
     dates: Literal["day-first", "month-first"] | None = _option(
         "Order of dates such as 05/01/2024.", "the one that they show", _TABLES
+    )
+    last_year: int | None = _option(
+        "Latest possible year of dates with two-digit years.", "they show it", _TABLES, least=1_000, most=9_999
     )
     encoding: str | None = _option("Encoding of the file, such as cp1250.", "detected", _TABLES)
     sheet: str | None = _option("Sheet of a spreadsheet.", "the longest", _TABLES)

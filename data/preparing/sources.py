@@ -48,11 +48,11 @@ _TABLE_OPTIONS = (
     "column",
     "without",
     "standardise",
-    "gaps",
     "gap_code",
     "predict",
     "decimal",
     "dates",
+    "last_year",
 )
 _READING_OPTIONS = ("encoding", "sheet", "label_marks")
 _OPTIONS: dict[str, Sequence[str]] = {

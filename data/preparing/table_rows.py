@@ -6,8 +6,7 @@ other sites fit the same model.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -23,24 +22,34 @@ from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.related import column_of_persons, related_examples
 from fedbus.data.preparing.row_labels import labels_of, row_entries, users_of
+from fedbus.data.preparing.unit_row import without_unit_row
+from fedbus.data.questions.marks import with_marks_as_words
 from fedbus.data.splits import Splitter
+from fedbus.data.tables.centuries import with_century
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, select_columns
 from fedbus.data.tables.content import Content, Contents, read_as
-from fedbus.data.tables.encode import encode, positions_of
+from fedbus.data.tables.encode import encode, fillings_of, positions_of
+from fedbus.data.tables.imputed_values import with_means
 from fedbus.data.tables.label import check_recurring, find_label
 from fedbus.data.tables.levels import is_continuous, level_name, levels_of, nearest_levels
 from fedbus.data.tables.notation import Notation, find_notation, units_in
 from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.recoding import MissingCodes, parse_codes, without_codes
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, ContinuousLabel, TableSchema, YesNoColumn
+from fedbus.data.tables.schema import (
+    CategoryColumn,
+    ClassLabel,
+    Column,
+    ContinuousLabel,
+    NumberColumn,
+    TableSchema,
+    YesNoColumn,
+)
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import may_be_id
 from fedbus.data.wording import OTHER_DATA, Note, number_of, quoted, some_of, summarised
 
-_WARNING_SHARE = 0.1
-"""Share of skipped rows above which a note becomes a warning, because the others may not be typical."""
 _STRAY_ROWS = 2
 _STRAY_SHARE = 0.02
 """So many held-out targets, or this share of them, may lie outside the users' range by chance. More show a trend."""
@@ -70,6 +79,7 @@ def vectors_of(
     user = options.user or table.user
     label = options.label or table.label
     _check_names(table, options, label, user)
+    table = without_unit_row(table, details.append)
 
     # 1. Find the label, and empty the cells with a missing-value code.
     usable_names = [name for name in table.columns if name not in (user, *options.without)]
@@ -106,8 +116,11 @@ def vectors_of(
         input_names = [name for name in input_names if name != person] or input_names
     columns, left_out = _input_columns(rows, input_names, label, values)
     columns = tuple(_with_missing_codes(column, codes) for column in columns)
-    fill = options.gaps == "fill"
-    rows.read_values(columns, user, fill=fill, known=True)
+    columns = tuple(
+        with_century(column, rows.contents, options.last_year, details.append) if column.type == "date" else column
+        for column in columns
+    )
+    rows.read_values(columns, known=True)
 
     # 4. Divide the rows. The split is stratified by class, and a regression target has none.
     strata = [None] * len(rows.labels) if is_regression else rows.labels.tolist()
@@ -125,12 +138,9 @@ def vectors_of(
     else:
         class_names = classes or table.classes.get(label) or sorted_names(rows.labels.tolist())
         predicted = ClassLabel(name=label, classes=check_name_lengths(tuple(class_names)))
-    if fill:
-        # Only the users' rows decide how missing values are imputed.
-        training_rows = parts[0]
-        columns = _filled(columns, rows.values[training_rows])
+    training_rows = parts[0]
     schema = TableSchema(
-        columns=columns,
+        columns=with_means(columns, rows.values, training_rows),
         label=predicted,
         user=user,
         left_out=left_out,
@@ -185,9 +195,11 @@ def vectors_like(
     table = with_joined_label(table, label.name).naming([*names, *filter(None, [schema.user])])
     # This raises TableError if the table lacks the label.
     table.column(label.name, "--label")
+    table = without_unit_row(table, note)
     usual = Notation(schema.decimal, schema.day_first)
     rows = _Rows(table, [name for name in names if name in table.columns], options, note, usual)
-    rows.clear({column.name: column.gap_codes for column in schema.columns if column.type == "number"})
+    coded = [column for column in (*schema.columns, label) if isinstance(column, NumberColumn | ContinuousLabel)]
+    rows.clear({column.name: column.gap_codes for column in coded})
     rows.clear(parse_codes(options.gap_code, table, label.name))
     if isinstance(label, ContinuousLabel):
         rows.read_targets(label.name, label.unit)
@@ -206,8 +218,7 @@ def vectors_like(
             row_count = number_of(len(unknown_rows), "rows")
             note(f"skipped {row_count} whose class the schema does not have: {some_of(unknown)}")
             rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in unknown_rows.items()})
-    # The schema has already decided which missing values are imputed, so this table's --gaps does not apply.
-    rows.read_values(schema.columns, schema.user, fill=False, known=False)
+    rows.read_values(schema.columns, known=False)
     all_rows = list(range(len(rows.labels)))
     return rows.examples(schema, [all_rows])[0]
 
@@ -283,69 +294,39 @@ class _Rows:
             self.note(f"skipped {number_of(len(rows), 'rows')} without a label, such as {self.table.row(rows[0])}")
         self.skip(dict.fromkeys(rows, f"no label in column {label}"))
 
-    def read_values(self, columns: Sequence[Column], user: str | None, *, fill: bool, known: bool) -> None:
-        """Encode the columns as `values`, and skip the rows whose missing values cannot be imputed.
-
-        With `fill` (--gaps fill), only rows without any value are skipped. Otherwise, a row is skipped if it has a
-        missing value in a column that has no number to fill it with.
+    def read_values(self, columns: Sequence[Column], *, known: bool) -> None:
+        """Encode the columns as `values`, and skip the rows without any, such as footnotes.
 
         `known` is true if the columns were inferred from this table, and false if they are those of another one.
         Raises TableError if no row is left.
         """
         table = self.table
         self.origin = Origin(self.contents, np.arange(len(table)))
-        self.values, notes = encode(table, columns, self.contents, known=known)
-        for sentence in notes:
+        encoded = encode(table, columns, self.contents.notation, known=known)
+        self.values = encoded.values
+        for sentence in encoded.notes:
             self.note(sentence)
-        missing = np.isnan(self.values)
-        for column, span in positions_of(columns):
-            if isinstance(column, CategoryColumn):
-                # An empty cell is encoded as all zeros, which is a valid input. It counts as missing only with `fill`,
-                # so that the test below can recognise a row that is completely empty.
-                is_empty = ~self.values[:, span].any(axis=1, keepdims=True)
-                missing[:, span] = fill & is_empty
-            elif column.gap is not None:
-                # `examples` will impute this column's missing values.
-                missing[:, span] = False
-        incomplete = np.flatnonzero(missing.all(axis=1) if fill else missing.any(axis=1)).tolist()
-        if not incomplete:
-            return
-        names = [column.name for column, span in positions_of(columns) for _ in range(span.start, span.stop)]
-        reasons = {row: f"no value in column {names[missing[row].argmax()]}" for row in incomplete}
-        # The schema of another table decides the columns and their means, so this table's options cannot help.
-        where = "" if known else ", when you prepare the table that the schema comes from"
-        if len(reasons) == len(table):
-            raise TableError(
-                f"every row of {table.source} lacks a value; {table.row(0)}: {reasons[0]}",
-                hint=f"add --gaps fill, or leave columns out: --without NAME, once for each{where}",
-            )
-        self.note(
-            f"{self._describe_skipped(reasons, user)}; --gaps fill keeps them, with the mean of the column{where}"
-        )
-        kept = self.skip(reasons)
-        self.values = self.values[kept]
-        self.origin = self.origin.at(kept)
+        is_empty = ~encoded.has_fitting_cell & self._has_no_word(columns)
+        if is_empty.all():
+            raise TableError(f"no row of {table.source} has a value", hint="see --column and --without")
+        if empty := np.flatnonzero(is_empty).tolist():
+            self.note(f"skipped {number_of(len(empty), 'rows')} without any value, such as {table.row(empty[0])}")
+            kept = self.skip(dict.fromkeys(empty, "no value in any column"))
+            self.values = self.values[kept]
+            self.origin = self.origin.at(kept)
+        missing = np.count_nonzero(np.isnan(self.values), axis=0)
+        counts = {column.name: int(missing[span].sum()) for column, span in positions_of(columns)}
+        if imputed := [f"{name} ({count:,})" for name, count in counts.items() if count]:
+            self.note(f"imputed missing values in {some_of(imputed)}")
 
-    def _describe_skipped(self, rows: Collection[int], user: str | None) -> str:
-        """Say how many rows have a missing value. It is a warning if they are many, or over half of one class."""
-        sentence = f"skipped {number_of(len(rows), 'rows')} with a missing value"
-        of_class = ""
-        has_classes = self.labels.dtype == object
-        if has_classes:
-            of_class = _describe_loss("class", self.labels.tolist(), rows, above=0.5)
-        if not of_class and len(rows) <= _WARNING_SHARE * len(self.table):
-            return sentence
-        of_user = ""
-        if user in self.table.columns:
-            of_user = _describe_loss("user", users_of(self.table, user), rows, above=0)
-        return f"warning: {sentence}, {len(rows) / len(self.table):.0%} of all{of_class}{of_user}"
+    def _has_no_word(self, columns: Sequence[Column]) -> NDArray[np.bool]:
+        """Return which rows have no word that counts as "other"."""
+        others = [span.stop - 1 for column, span in positions_of(columns) if isinstance(column, CategoryColumn)]
+        return np.asarray(~self.values[:, others].any(axis=1))
 
     def examples(self, schema: TableSchema, parts: Iterable[list[int]]) -> list[Examples]:
         """Return the rows of each part, imputed and with labels named. The first also lists the skipped rows."""
-        for column, span in positions_of(schema.columns):
-            if not isinstance(column, CategoryColumn) and column.gap is not None:
-                values = self.values[:, span]
-                values[np.isnan(values)] = column.gap
+        np.copyto(self.values, fillings_of(schema), where=np.isnan(self.values))
         if isinstance(schema.label, ContinuousLabel):
             labels = nearest_levels(self.labels, schema.label.levels)
             classes = tuple(map(level_name, schema.label.levels))
@@ -375,8 +356,10 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
     table = rows.table
     options = rows.options
     chosen = [name for name in options.column if name not in (label, *options.without)]
+    candidates = chosen or [name for name in names if name not in (*options.without, *table.nameless)]
+    contents = {name: with_marks_as_words(table, name, rows.contents[name]) for name in candidates}
     selection = select_columns(
-        rows.contents, names, chosen=chosen, without=options.without, nameless=table.nameless, values=values
+        contents, names, chosen=chosen, without=options.without, nameless=table.nameless, values=values
     )
     if not selection.columns:
         reasons = some_of([f"{column.name}: {column.reason}" for column in selection.left_out])
@@ -448,31 +431,6 @@ def _are_numbers(classes: Sequence[str] | None) -> bool:
         return all(np.isfinite(float(name)) for name in classes or ())
     except ValueError:
         return False
-
-
-def _describe_loss(group: str, names: Sequence[str | None], skipped: Iterable[int], above: float) -> str:
-    """Return a clause on the user or class that loses the largest share of its rows, if that share exceeds `above`.
-
-    `group` is "user" or "class", and `names` has that of each row.
-    """
-    rows = Counter(names)
-    skipped_names = [names[row] for row in skipped]
-    lost = Counter(name for name in skipped_names if name is not None)
-    most = max(lost, key=lambda name: (lost[name] / rows[name], lost[name]), default=None)
-    if most is None or lost[most] <= above * rows[most]:
-        return ""
-    return f"; the {group} {quoted(most)} loses most, {lost[most]:,} of {rows[most]:,}"
-
-
-def _filled(columns: Sequence[Column], values: NDArray[np.float32]) -> tuple[Column, ...]:
-    """Return the columns with the mean of their values, for imputation."""
-    filled = []
-    for column, span in positions_of(columns):
-        if not isinstance(column, CategoryColumn):
-            mean = float(np.nanmean(values[:, span], dtype=np.float64))
-            column = column.model_copy(update={"gap": mean})
-        filled.append(column)
-    return tuple(filled)
 
 
 def _column_of_counts(columns: Sequence[Column]) -> str | None:

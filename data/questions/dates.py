@@ -15,6 +15,7 @@ from fedbus.data.tables.single_cells import Floats, days_since_1970
 from fedbus.data.tables.table import Cells, as_text
 
 _NUMERIC_DATE = re.compile(r"(\d{1,4})([-/.])(\d{1,2})[-/.](\d{2,4})")
+_ISO_SHAPE = "0000-00-00"
 _MONTHS = 12
 _DAYS = 31
 _MINUTES_OF_DAY = 24 * 60
@@ -52,7 +53,7 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
         yield OpenQuestion("placeholders", unreal)
     if moved := _moved_midnights(column.values):
         yield OpenQuestion("zones", moved)
-    if not isinstance(cells, Cells):
+    if not isinstance(cells, Cells) or all(shape.startswith(_ISO_SHAPE) for shape in cells.indices_by_shape):
         return
     # A spreadsheet has typed dates beside texts.
     texts = [*dict.fromkeys(_without_time(as_text(cell) or "") for cell in cells.values)]

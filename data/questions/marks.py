@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 
 import numpy as np
 
 from fedbus.data.questions.column import AskedColumn, OpenQuestion
+from fedbus.data.tables.content import Content
 from fedbus.data.tables.marks import DASHES, NO, SEXES, YES
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.schema import DateColumn, YesNoColumn
-from fedbus.data.tables.single_cells import names_listed
-from fedbus.data.tables.table import Cells
+from fedbus.data.tables.single_cells import cells_of, names_listed
+from fedbus.data.tables.table import Cells, Table
 
 _NOTHING = frozenset({"none", "nil"})
 _LIKE_WORDS = frozenset({"na", "nan", "nat", "null"})
@@ -41,13 +43,40 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
         found = [mark for mark in marks if mark.lower() in of_kind]
         if not found or missing & of_kind:
             continue
-        may_be_value = _may_be_category if has_words else _may_be_zero
-        if may_be_value(question, found, column):
+        if has_words:
+            may_be_value = _may_be_category(question, found, column.texts, len(names_listed(column.declared)))
+        else:
+            may_be_value = _may_be_zero(question, found, column)
+        if may_be_value:
             yield OpenQuestion(question, found)
 
 
-def _may_be_category(question: Question, marks: Collection[str], column: AskedColumn) -> bool:
-    words = column.texts
+def with_marks_as_words(table: Table, name: str, content: Content) -> Content:
+    """Return a column's content, in which the marks that may be categories are words. A network then loses nothing."""
+    if content.kind != "words" or content.cells is None or name in table.value_labels:
+        return content
+    cells = content.cells
+    kept: set[str] = set()
+    for question in ("dashes", "NA"):
+        found = [mark for mark in cells.marks if mark.lower() in _MARKS[question]]
+        if found and _may_be_category(question, found, [*map(str, cells.values)], len(cells.values)):
+            kept.update(map(str.lower, found))
+    return _with_marks(table, name, content, frozenset(kept))
+
+
+def with_negative_tests(table: Table, name: str, content: Content) -> Content:
+    """Return a column's content, in which dashes are words if they stand beside `+` or `present`."""
+    if content.kind != "words" or content.cells is None or DASHES.isdisjoint(content.cells.marks):
+        return content
+    has_opposite = any(_PRESENT.search(str(word)) for word in content.cells.values)
+    return _with_marks(table, name, content, DASHES) if has_opposite else content
+
+
+def _with_marks(table: Table, name: str, content: Content, marks: frozenset[str]) -> Content:
+    return replace(content, cells=cells_of(table, name, marks)) if marks else content
+
+
+def _may_be_category(question: Question, marks: Collection[str], words: Collection[str], categories: int) -> bool:
     lowered = {word.lower() for word in words}
     has_opposite = any(map(_PRESENT.search, words))
     if question == "dashes":
@@ -56,7 +85,7 @@ def _may_be_category(question: Question, marks: Collection[str], column: AskedCo
     if not _OF_PROGRAMS.issuperset(marks):
         return True
     spelt = {mark.lower() for mark in marks}
-    if "null" in spelt and not lowered & _ABSENT and (has_opposite or len(names_listed(column.declared)) < 2):
+    if "null" in spelt and not lowered & _ABSENT and (has_opposite or categories < 2):
         return True
     return "NA" in marks and any(_REGION_OR_DRUG.fullmatch(word) for word in words if word.lower() not in YES | NO)
 

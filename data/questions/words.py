@@ -8,13 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 import numpy as np
 
 from fedbus.data.questions.column import AskedColumn, OpenQuestion
-from fedbus.data.tables.marks import NO, SEXES, YES
+from fedbus.data.tables.marks import NO, YES
 from fedbus.data.tables.single_cells import names_listed
-from fedbus.data.tables.spellings import case_may_matter, is_genotype, plain_label, spelling, without_stop
+from fedbus.data.tables.spellings import are_deliberate, is_genotype, may_differ, plain_label, spelling, without_stop
 from fedbus.data.tables.table import Cells, as_text
 
-_DELIBERATE_ROWS = 10
-"""Rows from which a second spelling is no slip of the finger."""
 _LOST_LETTER = "\ufffd"
 _CODE_DIGITS = 3
 """Digits before the point of a diagnosis in ICD-9, where 250, 250.0 and 250.00 differ."""
@@ -26,12 +24,11 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
     by_level = _spellings_by_level(column, len(names)) if names else {}
     by_level = {level: rows for level, rows in by_level.items() if _is_frequent(column, level, rows.total())}
     has_decimal_codes = any("." in plain_label(name) for name in names)
-    has_known_words = _are_known(names)
     for level, rows in by_level.items():
         if damaged := [word for word in rows if _LOST_LETTER in word]:
             yield OpenQuestion("damaged", damaged)
         loses_zeros = has_decimal_codes and len(rows) > 1 and _is_long_code(names[level])
-        if loses_zeros or _loses_case(rows, names[level], has_known_words=has_known_words):
+        if loses_zeros or _loses_case(rows, names[level], names):
             yield OpenQuestion("spellings", [*rows])
 
 
@@ -54,23 +51,14 @@ def _spellings_by_level(column: AskedColumn, levels: int) -> Mapping[int, Counte
     return by_level
 
 
-def _loses_case(rows: Counter[str], name: str, *, has_known_words: bool) -> bool:
+def _loses_case(rows: Counter[str], name: str, names: Sequence[str]) -> bool:
     """Return whether the spellings that count as the category ``name`` may mean different things."""
     words = [word for word in rows if any(map(str.isalpha, word))]
     if is_genotype(name) and any(word != without_stop(spelling(name)) for word in words):
         return True
     if len(words) < 2 or (len(name) > 1 and name.lower() in YES | NO):
         return False
-    if sum(rows[word] >= _DELIBERATE_ROWS for word in words) > 1:
-        return True
-    return not has_known_words and any(map(case_may_matter, words))
-
-
-def _are_known(names: Sequence[str]) -> bool:
-    """Return whether a column has the two sexes, or yes and no. Their letters mean the same in either case."""
-    words = {name.lower() for name in names}
-    sexes = {SEXES[word] for word in words if word in SEXES}
-    return len(sexes) == 2 or bool(words & YES and words & NO)
+    return are_deliberate({word: rows[word] for word in words}) or may_differ(words, names)
 
 
 def _is_long_code(name: str) -> bool:

@@ -10,8 +10,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-import numpy as np
-
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.compression import unpacked_name
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, load_dataset, read_manifest
@@ -24,20 +22,16 @@ from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.parts import Part
 from fedbus.data.preparing.row_files import read_beside
 from fedbus.data.preparing.sources import read_sources
-from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use, likely_notation
+from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use
 from fedbus.data.preparing.text_examples import LabelledTexts
-from fedbus.data.sites.column_kinds import is_bound
+from fedbus.data.preparing.unit_row import without_unit_row
 from fedbus.data.sites.persons import table_of_users
 from fedbus.data.sites.source import SitePart, SiteSource
-from fedbus.data.sites.split import FIFTH
 from fedbus.data.tables.column_arrays import object_column
-from fedbus.data.tables.content import Contents
-from fedbus.data.tables.table import Cells, Table
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
 
 _DELIMITED_ENDINGS = (".csv", ".tsv", ".tab")
-_FEWEST_UNITS = 2
-"""A word in the first row of a single column may be a cell such as `<5`."""
 
 
 @contextmanager
@@ -113,7 +107,7 @@ def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> Sit
     """Return the source whose first part is for training, and whose second part, if any, is held out."""
     for part in parts:
         _refuse_doubts(part)
-    first, *others = (_without_unit_row(part, note) for part in parts)
+    first, *others = (without_unit_row(part, note) if isinstance(part, Table) else part for part in parts)
     whole_table = first if isinstance(first, Table) else None
     if whole_table is not None:
         _check_without(whole_table, without)
@@ -121,7 +115,7 @@ def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> Sit
         _site_part(first, without, note),
         _site_part(others[0], without, note) if others else None,
         whole_table=whole_table if without else None,
-        # `_without_unit_row` returns the very same object unless it has removed a row.
+        # `without_unit_row` returns the very same object unless it has removed a row.
         has_unit_row=first is not parts[0],
         as_read=tuple(map(_as_read, (first, *others))),
     )
@@ -131,54 +125,6 @@ def _as_read(part: Part) -> Table | None:
     if isinstance(part, LabelledTexts):
         return table_of_users(part.users)
     return part if isinstance(part, Table) else None
-
-
-def _without_unit_row(part: Part, note: Note) -> Part:
-    """Remove a first row that has words where the others have numbers, such as `1,years,mg/dl,0/1`.
-
-    The readers skip such a row of units only if it has no number at all. `fedbus data prepare` then drops it as a row
-    with missing values. A site fills in missing values instead, and so would train on it.
-
-    Evidence: in at least two numeric columns, and at least half of them, only the first cell is unreadable.
-    Limits: it misses the units of a single column, and of columns with further unreadable cells.
-    """
-    # A site holds out one row in `FIFTH`, so a table must not shrink below that many rows.
-    if not isinstance(part, Table) or len(part) <= FIFTH:
-        return part
-    # This spares most tables the parsing of all their columns.
-    if sum(_begins_with_lone_word(part, name) for name in part.columns) < _FEWEST_UNITS:
-        return part
-    # Count the numeric columns that have a word only in the first row, and those that have a number there.
-    with_word = with_number = 0
-    contents = Contents(part, likely_notation(part, [*part.columns]))
-    for name, cells in part.columns.items():
-        if len(cells) != len(part):
-            # An NPZ file can contain shorter arrays, which do not belong to the rows.
-            continue
-        content = contents[name]
-        if content.kind not in ("number", "date"):
-            if content.cells and content.cells.codes[0] >= 0 and not _begins_with_lone_word(part, name):
-                # A word that recurs in its own column is data.
-                return part
-            continue
-        first_unreadable_row, cell = content.example
-        if content.unreadable == 1 and first_unreadable_row == 0 and not is_bound(str(cell)):
-            with_word += 1
-        elif not np.isnan(content.numbers[0]).all():
-            with_number += 1
-    # Some numbers are allowed, because even a row of units may have a running number and a label.
-    if with_word < max(_FEWEST_UNITS, with_number):
-        return part
-    note(f"{part.row(0)} has the units of the columns and was skipped")
-    return part.at(np.arange(1, len(part)))
-
-
-def _begins_with_lone_word(table: Table, name: str) -> bool:
-    """Return whether the first cell of a column of text is filled, and in no other row."""
-    cells = table.cells(name)
-    return (
-        isinstance(cells, Cells) and len(cells.codes) > 0 and cells.codes[0] >= 0 and cells.counts[cells.codes[0]] == 1
-    )
 
 
 def _prepared(folder: Path) -> Examples:

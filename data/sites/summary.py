@@ -24,6 +24,7 @@ from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
+from fedbus.data.questions.marks import with_negative_tests
 from fedbus.data.sites.column_kinds import as_measurements, id_kind, is_free_text
 from fedbus.data.sites.personal.examples import LABEL, personal_columns
 from fedbus.data.sites.source import SiteSource
@@ -228,7 +229,7 @@ def _column(
     contents: Contents, name: str, rows: Rows, persons: Persons, min_count: int, *, is_allowed: bool
 ) -> ColumnSummary:
     """Describe these rows of a column. Its type follows from all rows."""
-    content = as_measurements(name, contents)
+    content = with_negative_tests(contents.table, name, as_measurements(name, contents))
     # At a tiny site, long categories hardly recur, and look like free text until the operator allows them.
     is_text = is_free_text(name, content) and not (is_allowed and content.distinct <= FEW_VALUES)
     # This is [rows, numbers in a cell], because a cell can be an array.
@@ -246,7 +247,8 @@ def _column(
     # A rare value may occur only in held-out rows. A linear fit uses those too, so the summary must not deny it.
     held_out_values = 0
     if is_listed:
-        words, tally = _count_words(contents.table.cells(name), content, rows, numbers, persons)
+        cells = content.cells if content.kind == "words" and content.cells else contents.table.cells(name)
+        words, tally = _count_words(cells, content, rows, numbers, persons)
         held_out_values = max(0, content.distinct - len({*words}))
         fields["frequent"] = _frequent(words, tally, min_count, held_out_values)
     if content.kind != "words":

@@ -5,7 +5,7 @@ Every other column gets a reason why it is left out, which the user sees. An emp
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -23,7 +23,7 @@ from fedbus.data.tables.schema import (
     names_of,
 )
 from fedbus.data.tables.series import series_of
-from fedbus.data.tables.spellings import category_key
+from fedbus.data.tables.spellings import may_differ, word_key
 from fedbus.data.tables.table import as_text
 from fedbus.data.tables.useless_columns import CONSTANT, ID, ROW_NUMBER, why_useless
 
@@ -120,15 +120,18 @@ def _describe_column(name: str, content: Content) -> Column:
 def _categories(content: Content) -> tuple[str, ...]:
     """Return the most frequent words of a column, sorted.
 
-    Words that differ only in case or a final full stop are one category, which gets its most frequent spelling.
+    Spellings of one word are one category, which gets the most frequent of them, unless their case may matter.
     """
     if content.cells is None:
         return ()
     words = [as_text(value) or "" for value in content.cells.values]
-    totals = Counter[str]()
-    names: dict[str, str] = {}
+    rows_by_key = defaultdict[str, Counter[str]](Counter)
     for index in np.argsort(-content.cells.counts, kind="stable").tolist():
-        folded = category_key(words[index])
-        names.setdefault(folded, words[index])
-        totals[folded] += int(content.cells.counts[index])
-    return tuple(sorted(names[folded] for folded, _ in totals.most_common(MAX_CATEGORIES)))
+        rows_by_key[word_key(words[index])][words[index]] += int(content.cells.counts[index])
+    totals = Counter[str]()
+    for rows in rows_by_key.values():
+        if may_differ(rows, words):
+            totals += rows
+        else:
+            totals[next(iter(rows))] = rows.total()
+    return tuple(sorted(word for word, _ in totals.most_common(MAX_CATEGORIES)))

@@ -10,8 +10,8 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.tables.days import are_open_dates, days_in, days_of
-from fedbus.data.tables.marks import NO, NO_CELLS, NONE, YES, YES_CELLS
+from fedbus.data.tables.days import are_open_dates, days_of, days_of_cells
+from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, is_code, numbers_in, without_unit
 from fedbus.data.tables.table import Cells, Table, distinct_cells
 
@@ -90,14 +90,9 @@ def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *,
     if isinstance(cells, np.ndarray):
         return _read_array(kind, cells)
     cells = cells.without(NONE)
-    match kind:
-        case "number":
-            cells = without_unit(cells, unit)
-            numbers = numbers_in(cells.values, notation.decimal)
-        case "date":
-            numbers = days_in(cells.values, day_first=notation.day_first)
-        case "yes-no":
-            numbers = np.array([_yes_or_no(value) for value in cells.values], np.float64)
+    if kind == "number":
+        cells = without_unit(cells, unit)
+    numbers = parsed(kind, cells, notation)
     unreadable = np.flatnonzero(np.isnan(numbers))
     if not len(unreadable):
         return Content(kind, cells.spread(numbers), cells)
@@ -105,6 +100,23 @@ def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *,
     example = cells.first_row(first_unreadable), cells.values[first_unreadable]
     unreadable_rows = int(cells.counts[unreadable].sum())
     return Content(kind, cells.spread(numbers), cells, unreadable_rows, example)
+
+
+def parsed(kind: CellKind, cells: Cells, notation: Notation) -> NDArray[np.float64]:
+    """Return each distinct cell as a number, as days since 1970, or as 1 for yes. Other cells are NaN."""
+    if (kind, notation) not in cells.parsed:
+        if kind == "date":
+            numbers = days_of_cells(cells, day_first=notation.day_first)
+        else:
+            numbers = numbers_in(cells.values, notation.decimal)
+        if kind == "yes-no":
+            words = [str(value).lower() for value in cells.values]
+            is_yes = (numbers == 1) | np.array([word in YES for word in words], bool)
+            is_no = (numbers == 0) | np.array([word in NO for word in words], bool)
+            numbers = np.where(is_yes | is_no, is_yes, np.nan)
+        numbers.flags.writeable = False
+        cells.parsed[kind, notation] = numbers
+    return cells.parsed[kind, notation]
 
 
 def _read_array(kind: CellKind, column: NDArray[Any]) -> Content:
@@ -201,10 +213,3 @@ class Contents(Mapping[str, Content]):
 
     def __len__(self) -> int:
         return len(self.table.columns)
-
-
-def _yes_or_no(value: Any) -> float:
-    word = str(value).lower()
-    if word in YES_CELLS:
-        return 1
-    return 0 if word in NO_CELLS else np.nan

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from datetime import date
 from typing import Any
@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
-from fedbus.data.tables.table import Cells, as_text
+from fedbus.data.tables.table import Cells
 from fedbus.data.wording import quoted
 
 _DECIDING_CELLS = 100
@@ -34,7 +34,6 @@ _COMPACT_DATE = re.compile(
 )
 """Matches the dates of Stata and SAS, such as 12jun2019 and 12JUN19:14:30:00."""
 _CENTURY_MONTHS = 1_200
-_ZEROS = str.maketrans("123456789", "000000000")
 _MONTH = re.compile(r"\d{4}-\d{2}")
 _TIME = re.compile(
     r"(?P<gap>[T:]|,? )\d{1,2}:\d{2}(?P<seconds>:\d{2})?(?P<fraction>\.\d+)?(?P<half> ?[AaPp][Mm])?"
@@ -43,6 +42,16 @@ _TIME = re.compile(
 """Matches the time after a date. `gap` separates it from the date, and `half` is AM or PM."""
 _MAX_DATE_FORMATS = 5
 """Maximum number of notations of dates in a column. Files that were edited by hand have some."""
+
+
+def days_of_cells(cells: Cells, *, day_first: bool) -> NDArray[np.float64]:
+    """Return the `days_in` of each distinct cell, which do not depend on the other cells."""
+    days = np.full(len(cells.values), np.nan)
+    # `days_in` takes the format from its first dates, so each shape is read separately.
+    for shape, indices in cells.indices_by_shape.items():
+        if is_date(shape):
+            days[indices] = days_in([cells.values[index] for index in indices], day_first=day_first)
+    return days
 
 
 def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
@@ -110,17 +119,9 @@ def have_short_year(cells: Cells | NDArray[Any]) -> NDArray[np.bool]:
     if not isinstance(cells, Cells):
         return np.zeros(len(cells), bool)
     is_short = np.zeros(len(cells.values))
-    for shape, indices in indices_by_shape(cells).items():
+    for shape, indices in cells.indices_by_shape.items():
         is_short[indices] = has_short_year(shape)
     return np.asarray(cells.spread(is_short) == 1)
-
-
-def indices_by_shape(cells: Cells) -> dict[str, list[int]]:
-    """Return the indices of the distinct cells by their shape, such as 00.00.0000."""
-    by_shape = defaultdict[str, list[int]](list)
-    for index, value in enumerate(cells.values):
-        by_shape[(as_text(value) or "").translate(_ZEROS)].append(index)
-    return by_shape
 
 
 def in_century_until(days: NDArray[np.float64], last: str) -> NDArray[np.float64]:

@@ -14,7 +14,7 @@ from typing import Literal
 from fedbus.data.errors import QuestionError
 from fedbus.data.tables.content import MANY_CLASSES
 from fedbus.data.tables.marks import is_missing, is_value
-from fedbus.data.tables.spellings import folded, plain, plain_label, without_stop
+from fedbus.data.tables.spellings import differ_clearly, folded, plain, plain_label, without_stop
 from fedbus.data.wording import quoted, some_of, summarised
 
 LabelMarks = Literal["class", "gap"]
@@ -31,7 +31,7 @@ def merged_labels(
     """Return labels in which each class is written in one way, with None if missing, and notes on what was merged.
 
     Blanks at the ends are removed, and `1.0` is 1. Spellings that differ only in case, blanks or a full stop at the end
-    become the most frequent one, except single letters: a and A may be two classes.
+    become the most frequent one, except single letters and symbols: a and A, or AA and Aa, may be two classes.
 
     Args:
         labels: the cells of the column.
@@ -96,7 +96,13 @@ def _spellings_by_class(spelling_by_label: Mapping[str, str], counts: Counter[st
         if len(key) > 1:
             key = folded(key)
         groups[key][spelling] += counts[label]
-    return list(groups.values())
+    by_class: list[Counter[str]] = []
+    for group in groups.values():
+        if differ_clearly(group, counts):
+            by_class += [Counter({spelling: rows}) for spelling, rows in group.items()]
+        else:
+            by_class.append(group)
+    return by_class
 
 
 def _notes_on_spellings(groups: Sequence[Counter[str]], rows: int) -> list[str]:

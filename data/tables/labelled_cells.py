@@ -72,10 +72,8 @@ def _forms(labels: ValueLabels, column: Declared) -> _Forms:
             return _listed(labels, column.classes)
         case YesNoColumn():
             return {label: label.full_name if label.answer is None else label.answer for label in labels.labels}
-        case NumberColumn():
+        case NumberColumn() | ContinuousLabel():
             return _numbers(labels, column.unit) | _listed(labels, column.gap_codes)
-        case ContinuousLabel():
-            return _numbers(labels, column.unit)
     return {}
 
 

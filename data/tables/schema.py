@@ -33,6 +33,8 @@ Misfits = Annotated[Literal["stop", "missing"], Field(exclude_if=lambda choice: 
 
 A linear fit stops for them, unless they count as "missing". The choice of a survival label also covers its event.
 """
+HasFlag = Annotated[bool, Field(exclude_if=bool)]
+"""Whether a network gets a flag for a column's missing values. It cannot learn one if no training row has any."""
 Accept = Annotated[tuple[Acceptable, ...], Field(exclude_if=lambda questions: not questions)]
 """The questions of sites for which the analyst accepts the usual reading, such as a dash for a missing value."""
 FamilyName = Literal["classes", "quantity", "survival"]
@@ -61,7 +63,7 @@ class Scaling(Frozen):
 class NumberColumn(Frozen):
     """A column of numbers. `low` and `high` are the smallest and largest number in the rows that made the schema.
 
-    `gap` replaces missing numbers. Without it, a row with a missing number is skipped. `width` is the number of values
+    `gap` replaces missing numbers. Stored schemas may lack it, and `with_gaps` adds it. `width` is the number of values
     in each row. It is 1 except for arrays from NPZ files. Cells may have `unit` before or behind the number, as in
     `80 MB`, but no other unit. `gap_codes` are numbers that stand for a missing one.
     """
@@ -71,6 +73,7 @@ class NumberColumn(Frozen):
     low: float
     high: float
     gap: float | None = None
+    flag: HasFlag = True
     width: Annotated[int, Field(ge=1, exclude_if=lambda width: width == 1)] = 1
     unit: Unit = ""
     gap_codes: tuple[float, ...] = Field(default=(), exclude_if=lambda codes: not codes)
@@ -87,6 +90,7 @@ class YesNoColumn(Frozen):
     type: Literal["yes-no"] = "yes-no"
     name: str
     gap: float | None = None
+    flag: HasFlag = True
     misfits: Misfits = "stop"
     accept: Accept = ()
 
@@ -103,6 +107,7 @@ class DateColumn(Frozen):
     first: Annotated[str, Field(pattern=r"^-?[0-9]{4,6}-[0-9]{2}-[0-9]{2}$")]
     last: Annotated[str, Field(pattern=r"^([0-9]{4}-[0-9]{2}-[0-9]{2})?$", exclude_if=lambda day: not day)] = ""
     gap: float | None = None
+    flag: HasFlag = True
     misfits: Misfits = "stop"
     accept: Accept = ()
 

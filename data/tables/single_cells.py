@@ -16,13 +16,13 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.tables.content import CellKind, read_as
-from fedbus.data.tables.days import days_in, has_short_year, in_century_until, indices_by_shape, is_date
+from fedbus.data.tables.content import CellKind, parsed, read_as
+from fedbus.data.tables.days import have_short_year, in_century_until
 from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.labelled_cells import Declared as Declared
 from fedbus.data.tables.labelled_cells import declared_cells
 from fedbus.data.tables.labelled_cells import names_listed as names_listed
-from fedbus.data.tables.marks import NO, NONE, YES
+from fedbus.data.tables.marks import NONE
 from fedbus.data.tables.notation import Notation, numbers_in, without_unit
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, ContinuousLabel, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.spellings import folded, plain_label, spelling, without_stop, word_key
@@ -123,7 +123,7 @@ def _read(column: Declared, source: Source, notation: Notation) -> ReadColumn:
         case NumberColumn() | ContinuousLabel():
             values = numbers_of("number", source, notation, column.unit)
     is_invalid = _in_any_position(np.isnan(values) & _are_filled(source))
-    if isinstance(column, NumberColumn) and column.gap_codes:
+    if isinstance(column, NumberColumn | ContinuousLabel) and column.gap_codes:
         values = np.where(_are_codes(values, column.gap_codes), np.nan, values)
     return ReadColumn(source, values, is_invalid)
 
@@ -174,34 +174,28 @@ def words_of(cells: Cells) -> list[str]:
 
 def numbers_of(kind: CellKind, cells: Source, notation: Notation, unit: str = "") -> Floats:
     """Return a number for each row: the number itself, the days since 1970, or 1 for yes. Other cells are NaN."""
-    if kind == "date":
-        return days_since_1970(cells, notation)
     if not isinstance(cells, Cells):
-        return np.asarray(as_typed(_flat(read_as(kind, cells, notation).numbers)), np.float64)
+        numbers = _flat(read_as(kind, cells, notation).numbers)
+        return np.asarray(numbers if kind == "date" else as_typed(numbers), np.float64)
+    if kind != "number":
+        return cells.spread(parsed(kind, cells, notation))
+    cells = without_unit(cells, unit)
+    numbers = parsed(kind, cells, notation).copy()
     # One cell such as "1.5-" makes `numbers_in` read every "2-" as negative. Always adding such a cell keeps the
     # result independent of the other rows. The added cell's number is dropped again.
-    values = [*without_unit(cells, unit).values, f"1{notation.decimal}5-"]
-    numbers = as_typed(numbers_in(values, notation.decimal)[:-1])
-    if kind == "yes-no":
-        words = [word.lower() for word in words_of(cells)]
-        is_yes = (numbers == 1) | np.array([word in YES for word in words], bool)
-        is_no = (numbers == 0) | np.array([word in NO for word in words], bool)
-        numbers = np.where(is_yes | is_no, is_yes, np.nan)
-    return cells.spread(numbers)
+    unread = np.flatnonzero(np.isnan(numbers)).tolist()
+    if with_minus := [index for index in unread if str(cells.values[index]).endswith("-")]:
+        texts = [*(cells.values[index] for index in with_minus), f"1{notation.decimal}5-"]
+        numbers[with_minus] = numbers_in(texts, notation.decimal)[:-1]
+    return cells.spread(as_typed(numbers))
 
 
 def days_since_1970(cells: Source, notation: Notation, last: str = "") -> Floats:
     """Return the date of each row, or NaN. With `last`, two-digit years lie in the 100 years up to that day."""
-    if not isinstance(cells, Cells):
-        return np.asarray(_flat(read_as("date", cells, notation).numbers), np.float64)
-    days = np.full(len(cells.values), np.nan)
-    # `days_in` takes the format from its first dates, so each shape is read separately.
-    for shape, indices in indices_by_shape(cells).items():
-        if is_date(shape):
-            days[indices] = days_in([as_text(cells.values[index]) for index in indices], day_first=notation.day_first)
-        if last and has_short_year(shape):
-            days[indices] = in_century_until(days[indices], last)
-    return cells.spread(days)
+    days = numbers_of("date", cells, notation)
+    if last and (is_short := have_short_year(cells)).any():
+        days[is_short] = in_century_until(days[is_short], last)
+    return days
 
 
 def class_key(word: str) -> str:
@@ -231,14 +225,14 @@ def _read_classes(cells: Cells, classes: Sequence[str], key_of: KeyOf) -> ReadCo
 
 def _indices(cells: Cells, names: Sequence[str], key_of: KeyOf, other_case: KeyOf) -> tuple[Floats, NDArray[np.int32]]:
     """Return each row's index among the listed names, or NaN, and its `ReadColumn.words`."""
-    spellings = _first_indices(names, spelling)
-    listings = Counter(map(key_of, spellings))
+    listings = Counter(map(key_of, {*map(spelling, names)}))
     # A word with several listed spellings must match one of them exactly.
     keys = {key: index for key, index in _first_indices(names, key_of).items() if listings[key] == 1}
     own_key = own_word_key(names, key_of)
     own, words = _keyed(cells, own_key)
-    if own_key is spelling:
-        indices = [spellings.get(word, keys.get(key_of(word), np.nan)) for word in own]
+    if own_key is not key_of:
+        exact = _first_indices(names, own_key)
+        indices = [exact.get(word, keys.get(key_of(word), np.nan)) for word in own]
     else:
         indices = [keys.get(key, keys.get(other_case(key), np.nan)) for key in own]
     return np.array([*indices, np.nan])[words], words
@@ -250,6 +244,9 @@ def own_word_key(names: Sequence[str], key_of: KeyOf) -> KeyOf:
     If any two listed names differ only in spelling, so do all words. A rare spelling then counts as rare, whether or
     not the analyst has guessed it.
     """
+    if len({*map(spelling, names)}) < len({*names}):
+        # Stored datasets have categories that differ only in the kind of dash.
+        return str
     return spelling if len({*map(key_of, names)}) < len({*map(spelling, names)}) else key_of
 
 

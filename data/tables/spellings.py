@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Collection, Mapping
+
+from fedbus.data.tables.marks import NO, SEXES, YES
 
 _FULL_WIDTH = {0xFF01 + offset: 0x21 + offset for offset in range(94)} | {0x3000: " ", 0x200B: None, 0xFEFF: None}
 """Translates the wide forms of the 94 visible ASCII characters and of the space, which Japanese and Chinese keyboards
@@ -12,6 +15,7 @@ _DASHES = str.maketrans("‐‑–—−", "-----")
 _PAIRS_OF_ALLELES = re.compile(r"(?i)(?!ii$)(?:([a-z])[/|]?\1 ?)+")
 """Such as Aa, D/d and AaBb, but not the Roman numeral II."""
 _RHESUS = re.compile(r"(?i)[cde]+")
+_DELIBERATE_ROWS = 10
 _SYMBOL_LETTERS = 2
 """Most letters of a symbol or a code, such as Co and CO."""
 
@@ -67,3 +71,27 @@ def case_may_matter(word: str) -> bool:
     is_ordinary = word in (word.lower(), word.upper(), word.capitalize(), word.title())
     is_symbol = sum(map(str.isalpha, word)) <= _SYMBOL_LETTERS
     return not is_ordinary or is_symbol or is_genotype(word) or _RHESUS.fullmatch(word) is not None
+
+
+def are_known_words(names: Collection[str]) -> bool:
+    """Return whether a column has the two sexes, or yes and no. Their letters mean the same in either case."""
+    words = {name.lower() for name in names}
+    sexes = {SEXES[word] for word in words if word in SEXES}
+    return len(sexes) == 2 or bool(words & YES and words & NO)
+
+
+def may_differ(spellings: Collection[str], column: Collection[str]) -> bool:
+    """Return whether the case of a word may tell categories apart, as in AA and Aa. `column` has all its words."""
+    words = {without_stop("".join(word.split())) for word in spellings if any(map(str.isalpha, word))}
+    is_answer = any(len(word) > 1 and word.lower() in YES | NO for word in words)
+    return len(words) > 1 and not is_answer and any(map(case_may_matter, words)) and not are_known_words(column)
+
+
+def are_deliberate(rows: Mapping[str, int]) -> bool:
+    """Return whether several spellings of a word have too many rows for slips of the finger."""
+    return sum(count >= _DELIBERATE_ROWS for count in rows.values()) > 1
+
+
+def differ_clearly(rows: Mapping[str, int], column: Collection[str]) -> bool:
+    """Return whether spellings with these numbers of rows `may_differ`, and no slip explains them."""
+    return may_differ(rows, column) and (are_deliberate(rows) or any(map(is_genotype, rows)))

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -21,6 +22,7 @@ from fedbus.data.wording import listed, some_of
 
 _MIN_SCORE = 0.6
 """Smallest similarity of a misspelt name to that of a column, so that one letter of three may differ."""
+_ZEROS = str.maketrans("123456789", "000000000")
 
 
 @dataclass(frozen=True)
@@ -32,12 +34,23 @@ class Cells:
         codes: index of the cell of each row in `values`, [n]; -1 for a missing value.
         unit: the unit that was removed from all cells.
         marks: the distinct texts, such as `NA`, that have become missing.
+        parsed: the cache of `content.parsed`, so that finding a column's type and reading it parse it only once.
     """
 
     values: Sequence[Any]
     codes: NDArray[np.signedinteger[Any]]
     unit: str = ""
     marks: tuple[str, ...] = ()
+    parsed: dict[Hashable, NDArray[np.float64]] = field(default_factory=dict, init=False, repr=False, compare=False)
+
+    @cached_property
+    def indices_by_shape(self) -> dict[str, list[int]]:
+        """The indices of the distinct cells by their shape, such as 00.00.0000."""
+        by_shape = defaultdict[str, list[int]](list)
+        for index, value in enumerate(self.values):
+            text = value if isinstance(value, str) else as_text(value) or ""
+            by_shape[text.translate(_ZEROS)].append(index)
+        return by_shape
 
     @cached_property
     def counts(self) -> NDArray[np.int64]:

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, imputed_values
+from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, imputed_values, may_be_measured
 from fedbus.data.tables.schema import CategoryColumn, ContinuousLabel, TableSchema
 from fedbus.statistics.fits.formula import Rows, formula_of
 
@@ -57,11 +57,10 @@ def _is_at(values: NDArray[Any], fill: float) -> NDArray[np.bool]:
 def _recognisable(imputed_at: dict[int, float], table: TableSchema) -> dict[int, float]:
     """Remove from ``imputed_at`` the fill values that cannot be told from real values, and return it.
 
-    A missing value is imputed with its column's mean. If that has at most one decimal, such as 2 for the doses 1, 2 and
-    3, real values probably equal it, and must not be taken for missing values.
+    Stored datasets and the schemas of sites can have such values.
     """
     for column, positions in positions_of(table.columns):
-        if not isinstance(column, CategoryColumn) and column.gap is not None and column.gap == round(column.gap, 1):
+        if not isinstance(column, CategoryColumn) and column.gap is not None and may_be_measured(column.gap):
             for position in range(positions.start, positions.stop):
                 del imputed_at[position]
     return imputed_at

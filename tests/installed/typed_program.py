@@ -35,7 +35,7 @@ async def wrong_values(bus: fedbus.Fedbus) -> None:
     fedbus.cross_validate(rounds="2")  # wrong
     fedbus.testing.simulate(rounds="2")  # wrong
     fedbus.RunConfig(rounds="2")  # wrong
-    fedbus.prepare("heart.csv", gaps="drop")  # wrong
+    fedbus.prepare("heart.csv", dates="year-first")  # wrong
 
 
 async def settings_of_other_functions(bus: fedbus.Fedbus) -> None:

@@ -10,7 +10,6 @@ import numpy as np
 
 from fedbus.data.errors import TableError
 from fedbus.data.examples import standardise
-from fedbus.data.tables.content import Contents
 from fedbus.data.tables.encode import encode
 from fedbus.data.tables.marks import MISSING_MARKS, NO, NONE, YES
 from fedbus.data.tables.notation import Notation
@@ -52,7 +51,7 @@ def table_cases() -> dict[str, object]:
     """Return cells with the values that each becomes, and a whole file with its standardised examples."""
     missing = [*sorted(MISSING_MARKS), *sorted(NONE)]
     dates = [*DATES.split(), *WITH_BLANKS, "2020-02-30", "13", "x", "2020-01-01 25:00", *missing]
-    words = [*sorted(YES), *sorted(NO), "YES", "1", "0", "1.0", "maybe", "2", *missing]
+    words = [*sorted(YES), *sorted(NO), "YES", "1", "0", "1.0", "0.00", "maybe", "2", *missing]
     cells: list[tuple[Column, Notation, Sequence[str]]] = [
         (
             NUMBER,
@@ -75,6 +74,8 @@ def table_cases() -> dict[str, object]:
         ),
         (DATE.model_copy(update={"last": "2020-03-15"}), GERMAN, ["15.03.55", "15.03.20", "16.03.20", "1.1.2055"]),
         (CategoryColumn(name="c", categories=("-", "+", "Aa", "aa", "a b")), ENGLISH, ["-", "?", "Aa", "aa", "A\xa0b"]),
+        (CategoryColumn(name="c", categories=("-", "AA", "Aa", "NA")), ENGLISH, ["--", "–", "aa", "Aa", "na", "N/A"]),
+        (CategoryColumn(name="c", categories=("1", "a-b")), GERMAN, ["1.0", "1,0", "1,5", "A–b"]),
         (NUMBER, GERMAN, [*COMMAS.split(), "1 234,5", "5,50 €", "1,234", "1.23"]),
         (MEMORY, ENGLISH, ["80 MB", "1,024MB", "MB 5", "2.5", "80 GB", "MB", "unknown", ""]),
         (MEMORY, GERMAN, ["2,5 MB", "1.024 MB"]),
@@ -115,7 +116,7 @@ def _values(column: Column, notation: Notation, cell: str) -> list[float] | None
     """Return the values of a cell, or None if it is missing or not of the column's type."""
     table = Table("vectors", {column.name: np.array([cell], object)})
     try:
-        values = encode(table, [column], Contents(table, notation), known=True).values[0]
+        values = encode(table, [column], notation, known=True).values[0]
     except TableError:
         return None
     return None if np.isnan(values).any() else values.tolist()
@@ -123,7 +124,7 @@ def _values(column: Column, notation: Notation, cell: str) -> list[float] | None
 
 def _file_case() -> dict[str, object]:
     with tempfile.TemporaryDirectory() as folder:
-        examples = prepared(PEOPLE, Path(folder), label="krank", gaps="fill").users
+        examples = prepared(PEOPLE, Path(folder), label="krank").users
     (standardised,) = standardise([examples])
     assert examples.table is not None
     assert standardised.scaling is not None

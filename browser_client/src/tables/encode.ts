@@ -33,6 +33,14 @@ export const plain = (text: string): string =>
     .normalize('NFC')
     .trim();
 
+const DASHES = /^(-|--|–|—)$/;
+
+/** Return whether a mark such as `na` is a category. Beside a listed `-`, all dashes are words. */
+function listsMark(categories: readonly string[], mark: string): boolean {
+  if (DASHES.test(mark)) return categories.some((category) => DASHES.test(category));
+  return mark !== '' && categories.some((category) => category.toLowerCase() === mark);
+}
+
 /** Return whether a cell is empty or has a mark for a missing value. */
 export function isMissing(column: Column, cell: string, notation: Notation = PLAIN): boolean {
   if (column.type === 'number') {
@@ -41,7 +49,7 @@ export function isMissing(column: Column, cell: string, notation: Notation = PLA
     if (value !== null && column.gap_codes.includes(value)) return true;
   }
   const word = plain(cell).toLowerCase();
-  if (column.type === 'category' && column.categories.includes(plain(cell))) return false;
+  if (column.type === 'category' && listsMark(column.categories, word)) return false;
   if (MISSING_MARKS.includes(word)) return true;
   // `MISSING_MARKS` mark a missing value in any column, but a word in `NO_VALUE` can be the name of a real category.
   return column.type !== 'category' && NO_VALUE.includes(word);
@@ -54,28 +62,36 @@ export function isMissing(column: Column, cell: string, notation: Notation = PLA
 export function encodeCell(column: Column, cell: string, notation: Notation = PLAIN): readonly number[] {
   const text = plain(cell);
   if (column.type === 'category') {
-    const category = isMissing(column, cell) ? null : categoryOf(column.categories, text);
+    const category = isMissing(column, cell) ? null : categoryOf(column.categories, text, notation);
     return Array.from({ length: widthOf(column) }, (_, index) => (index === category ? 1 : 0));
   }
   if (isMissing(column, cell, notation)) return [NaN];
   return [valueOf(column, text, notation) ?? NaN];
 }
 
-/** Return a word in lower case, with plain spaces, and without a full stop at its end. */
-const categoryKey = (word: string): string =>
-  word
-    .replace(/\s+/g, ' ')
+/** Return a word with plain spaces and dashes. */
+const spelling = (word: string): string => word.replace(/\s+/g, ' ').replace(/[‐‑–—−]/g, '-');
+
+/** Return a key that is equal for the spellings of a category. It ignores case and a final full stop, and 1.0 is 1. */
+function categoryKey(word: string, notation: Notation): string {
+  const withPoint = notation.decimal === ',' ? word.replace(/^(-?\d+),(\d+)$/, '$1.$2') : word;
+  return spelling(withPoint)
+    .replace(/^(-?\d+)\.0+$/, '$1')
     .replace(/([^.])\.$/, '$1')
     .toLowerCase();
+}
 
 /**
- * Return the index of a word's category. Without an exact match, case and a final full stop are ignored. An unknown
- * word gets `categories.length`, the index of the extra one-hot value.
+ * Return the index of a word's category. A word with several listed spellings, such as AA and Aa, must match one of
+ * them. An unknown word gets `categories.length`, the index of the extra one-hot value.
  */
-export function categoryOf(categories: readonly string[], word: string): number {
+export function categoryOf(categories: readonly string[], word: string, notation: Notation = PLAIN): number {
   const exact = categories.indexOf(word);
   if (exact >= 0) return exact;
-  const similar = categories.map(categoryKey).lastIndexOf(categoryKey(word));
+  const keys = categories.map((category) => categoryKey(category, notation));
+  const key = categoryKey(word, notation);
+  const isListedOnce = keys.indexOf(key) === keys.lastIndexOf(key);
+  const similar = isListedOnce ? keys.indexOf(key) : categories.map(spelling).indexOf(spelling(word));
   return similar >= 0 ? similar : categories.length;
 }
 
@@ -84,8 +100,9 @@ function valueOf(column: Exclude<Column, { type: 'category' }>, text: string, no
   if (column.type === 'number') return numberOf(withoutUnit(text, column.unit), notation.decimal);
   if (column.type === 'yes-no') {
     const word = text.toLowerCase();
-    if ([...YES, '1', '1.0'].includes(word)) return 1;
-    if ([...NO, '0', '0.0'].includes(word)) return 0;
+    const number = numberOf(text, notation.decimal);
+    if (YES.includes(word) || number === 1) return 1;
+    if (NO.includes(word) || number === 0) return 0;
     return null;
   }
   const days = daysOf(text, notation.dayFirst, column.last);

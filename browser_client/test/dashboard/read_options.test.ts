@@ -80,9 +80,9 @@ test('photos have a model and a labeller, and only photos do', () => {
 });
 
 test('the arguments of a finding are added to the options', () => {
-  const words = ['--gap-code', 'chol=-9', '--gaps', 'fill', '--without', '--odd'];
+  const words = ['--gap-code', 'chol=-9', '--dates', 'day-first', '--without', '--odd'];
   const options = withArguments({ without: ['id'] }, words);
-  expect(options).toEqual({ gap_code: ['chol=-9'], gaps: 'fill', without: ['id', '--odd'] });
+  expect(options).toEqual({ gap_code: ['chol=-9'], dates: 'day-first', without: ['id', '--odd'] });
   expect(withArguments(options, words)).toEqual(options);
   expect(withArguments({ column: ['age', 'mrn'] }, ['--user', 'mrn'])).toEqual({ column: ['age'], user: 'mrn' });
 });

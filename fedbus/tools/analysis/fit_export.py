@@ -7,7 +7,9 @@ from pathlib import Path
 from string import Template
 from textwrap import indent
 
+import numpy as np
 import onnx
+from numpy.typing import NDArray
 
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY, TASK_TYPE_KEY
@@ -15,7 +17,8 @@ from fedbus.artifacts.exported.table_program import has_plain_cells, table_usage
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.bus.process.files import write_atomically
-from fedbus.data.tables.encode import fillings_of
+from fedbus.data.tables.encode import fillings_of, positions_of
+from fedbus.data.tables.imputed_values import may_be_measured
 from fedbus.data.tables.schema import TableSchema
 from fedbus.data.wording import markdown_text
 from fedbus.statistics.fits.families import family_named
@@ -31,10 +34,19 @@ def write_graph(
 
     ``filled_by`` is the schema that has imputed the missing values of the rows before the fit, if one has.
     """
-    graph = graph_of(model, fillings_of(filled_by) if filled_by else None)
+    graph = graph_of(model, _unnoticed_fillings(filled_by) if filled_by else None)
     described = {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC_KEY: manifest.model.model_dump_json()}
     onnx.helper.set_model_props(graph, {**described, **properties})
     write_atomically(path, graph.SerializeToString())
+
+
+def _unnoticed_fillings(table: TableSchema) -> NDArray[np.float32]:
+    """Return the imputed values that the fit has taken for real ones, and NaN for those that it has recognised."""
+    fillings = fillings_of(table)
+    for column, positions in positions_of(table.columns):
+        if column.type != "category" and column.gap is not None and not may_be_measured(column.gap):
+            fillings[positions] = np.nan
+    return fillings
 
 
 def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> str:
@@ -51,7 +63,7 @@ def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> 
         f"## {graph}\n\n`{INPUTS}` is float32 [n, {len(table.value_names)}], in the columns' own units. A missing "
         "number is NaN. A column of words has 1 at its category, and only zeros if it is empty. "
         f"`{output.name}` is {meaning}. A linear model returns NaN for a row with a "
-        "missing value that training did not impute, or with an unknown category.\n\n"
+        "missing value, or with an unknown category.\n\n"
         f"The order of the values: {markdown_text(', '.join(table.value_names))}."
     )
     return "\n\n".join(sections) + "\n"

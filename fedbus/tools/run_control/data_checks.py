@@ -138,7 +138,8 @@ def _content(column: Column) -> str:
 
 def _replacement(column: Column) -> str:
     """Describe what replaces the missing values of a column."""
-    imputed = None if isinstance(column, CategoryColumn) else column.gap
+    # Without a flag, the training rows were complete, and nothing depends on the number.
+    imputed = column.gap if not isinstance(column, CategoryColumn) and column.flag else None
     return f"{imputed:.9g} in {column.name}" if imputed is not None else f"nothing in {column.name}"
 
 

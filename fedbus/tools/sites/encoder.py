@@ -158,6 +158,7 @@ class Encoder:
     def _rows(self, table: Table, schema: TableSchema, persons: Persons) -> Examples:
         """Check a table against the run's schema, and encode each labelled row as a standardised vector."""
         read = read_table(table, schema, self._source, self._setup, persons)
+        read.refuse_doubts(1 if self._run.has_approved_small_cells else self._setup.min_count)
         self._run.check()
         if not self._has_own_schema:
             write_own_schema(self._setup, self._run, self._source, read.schema)

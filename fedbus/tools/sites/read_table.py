@@ -14,20 +14,22 @@ from numpy.typing import NDArray
 from fedbus.data.dataset import ExampleEntry
 from fedbus.data.examples import Examples, standardise
 from fedbus.data.person_counts import Persons
-from fedbus.data.questions.asking import answers_in_schema
+from fedbus.data.questions.asking import answers_in_schema, open_questions
 from fedbus.data.questions.column import AskedColumn
+from fedbus.data.questions.networks import matters_to_networks
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.encode import positions_of
+from fedbus.data.tables.encode import fillings_of, positions_of, put_values
 from fedbus.data.tables.levels import level_name, nearest_levels
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, Scaling, TableSchema
 from fedbus.data.tables.single_cells import Declared, ReadColumn, read_column
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, number_of, quoted
 from fedbus.tools.sites import table_fit
-from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 
 Indices = NDArray[np.int64]
 
@@ -60,6 +62,15 @@ class ReadTable:
             read = self.columns[declared.name]
             answers = answers_in_schema(declared)
             yield AskedColumn(declared, table, notation, read, read.values, answers, fewest, self.persons)
+
+    def refuse_doubts(self, fewest: int) -> None:
+        """Raise SiteProblemError if a network might learn from misread cells. ``fewest`` is as in ``AskedColumn``."""
+        for column in self.asked(fewest):
+            for asked in open_questions(column):
+                if matters_to_networks(asked, column):
+                    name = column.declared.name
+                    hint = WORDINGS[asked.question].answer(name, in_plan=False)
+                    raise SiteProblemError("unreadable_column", asked.in_words(name), hint=hint, column=name)
 
     def note_invalid_values(self, note: Note) -> None:
         """Pass a sentence on each column with cells that do not fit."""
@@ -107,12 +118,8 @@ class ReadTable:
         """Return the inputs [rows, values], with categories one-hot and with missing values imputed."""
         vectors = np.empty((len(rows), len(self.schema.value_names)), np.float32)
         for column, positions in positions_of(self.schema.columns):
-            width = positions.stop - positions.start
-            values = self.columns[column.name].values[rows]
-            if isinstance(column, CategoryColumn):
-                vectors[:, positions] = values[:, None] == np.arange(width)
-            else:
-                vectors[:, positions] = np.where(np.isnan(values), column.gap or 0.0, values).reshape(-1, width)
+            put_values(column, self.columns[column.name].values[rows], vectors[:, positions])
+        np.copyto(vectors, fillings_of(self.schema), where=np.isnan(vectors))
         return vectors
 
 

@@ -170,7 +170,7 @@ def checked_findings(
         found = check_site_table(parts, contents, source.persons[: len(source.data)], note)
     else:
         # Photos come as a list of files.
-        found = check_examples(parts, SourceOptions(gaps="fill"), are_files=isinstance(source.data, list), note=note)
+        found = check_examples(parts, SourceOptions(), are_files=isinstance(source.data, list), note=note)
     return tuple(_for_site(finding, setup, has_schema=has_schema) for finding in found)
 
 

@@ -67,7 +67,7 @@ const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
   classes: ['Your own classes', 'Names with commas, such as apple, leek, onion. A model finds them in the photos.'],
   decimal: ['Decimal sign', 'The sign before the decimals of a number.'],
   dates: ['Order of dates', 'Whether 05/01/2024 is in January or in May.'],
-  gaps: ['Missing values', 'Rows in which a number is missing.'],
+  last_year: ['Latest year', 'The latest possible year of dates such as 15/03/40.'],
   encoding: ['Encoding', 'How the file stores letters. Change this if accents are wrong.'],
   read_as: ['Read as', 'A table with rows, or a text that the model learns to continue.'],
   label_marks: ['Labels such as NA', 'A class like the others, or a missing label, whose row is skipped.'],
@@ -139,7 +139,6 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
         more: true,
       },
     ),
-    fieldFor('gaps', [AUTOMATIC_CHOICE, ['skip', 'skip them'], ['fill', "impute the column's mean"]], { more: true }),
     fieldFor(
       'encoding',
       [AUTOMATIC_CHOICE, ...asChoices(['utf-8', 'cp1252', 'cp1250', 'cp1251', 'shift_jis', 'gb18030'])],

@@ -32,6 +32,7 @@ export const DateColumn = record({
   first: text(/^-?[0-9]{4,6}-[0-9]{2}-[0-9]{2}$/),
   last: withDefault(text(/^([0-9]{4}-[0-9]{2}-[0-9]{2})?$/), ''),
   gap: optional(real),
+  flag: withDefault(flag, true),
 });
 export type DateColumn = Checked<typeof DateColumn>;
 
@@ -42,6 +43,7 @@ export const NumberColumn = record({
   low: real,
   high: real,
   gap: optional(real),
+  flag: withDefault(flag, true),
   width: withDefault(integer(1), 1),
   unit: withDefault(text(), ''),
   gap_codes: withDefault(list(real), []),
@@ -49,7 +51,12 @@ export const NumberColumn = record({
 export type NumberColumn = Checked<typeof NumberColumn>;
 
 /** A column with two opposite words, such as yes and no, or true and false. */
-export const YesNoColumn = record({ type: literal('yes-no'), name: text(), gap: optional(real) });
+export const YesNoColumn = record({
+  type: literal('yes-no'),
+  name: text(),
+  gap: optional(real),
+  flag: withDefault(flag, true),
+});
 export type YesNoColumn = Checked<typeof YesNoColumn>;
 
 /** The column `name` has the class of each row. */
@@ -65,6 +72,7 @@ export const ContinuousLabel = record({
   event: withDefault(text(), ''),
   levels: list(real),
   unit: withDefault(text(), ''),
+  gap_codes: withDefault(list(real), []),
 });
 export type ContinuousLabel = Checked<typeof ContinuousLabel>;
 

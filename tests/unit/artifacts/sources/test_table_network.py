@@ -142,7 +142,7 @@ async def test_the_engines_and_the_exported_model_see_the_same_missing_values(tm
     held_out.to_csv(tmp_path / "held_out.csv", index=False)
     debtors(2, 400).to_csv(tmp_path / "debtors.csv", index=False)
     data = fedbus.prepare(
-        tmp_path / "debtors.csv", tmp_path / "data", label="fails", gaps="fill", held_out=tmp_path / "held_out.csv"
+        tmp_path / "debtors.csv", tmp_path / "data", label="fails", held_out=tmp_path / "held_out.csv"
     )
     settings = {"data": data, "model": data.suggest_model(), "users": 4, "rounds": 1, "workers": 1}
     run = fedbus.simulate(**settings)

@@ -220,7 +220,7 @@ def test_a_row_that_turns_categories_into_numbers_is_a_change_of_one_row(tmp_pat
 
 def test_a_model_that_knows_codes_gets_them_from_a_labelled_file(tmp_path: Path) -> None:
     table = labelled(tmp_path, SEX)
-    assert encode(table, [NUMBER], Contents(table, Notation()), known=False).values.tolist() == [[1], [2]]
+    assert encode(table, [NUMBER], Notation(), known=False).values.tolist() == [[1], [2]]
 
 
 def test_mapped_values_count_as_they_are_written(tmp_path: Path) -> None:

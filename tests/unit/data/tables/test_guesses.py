@@ -56,20 +56,6 @@ def test_an_input_that_may_be_an_id_is_a_warning(tmp_path):
     assert [note.split(" may")[0] for note in warnings(table)] == ["warning: Sample Number"]
 
 
-@pytest.mark.parametrize(
-    ("missing", "start"),
-    [
-        (2, "skipped 2 rows with a missing value; --gaps"),
-        (3, "warning: skipped 3 rows with a missing value, 5% of all; the class 'stand' loses most, 3 of 4; --gaps"),
-    ],
-)
-def test_a_class_that_loses_most_of_its_rows_is_a_warning(missing, start, tmp_path):
-    table = "a,b,label\n" + rows(
-        lambda at: f"{at % 7},{'' if at < missing else at % 3},{'stand' if at < 4 else 'walk'}"
-    )
-    assert any(note.startswith(start) for note in prepared(table, tmp_path).notes)
-
-
 def test_unknown_held_out_classes_name_the_command_that_skips_them(tmp_path):
     with pytest.raises(PreparationError) as refused:
         prepared("a,label\n1,x\n2,y\n", tmp_path, held_out="a,label\n1,x\n2,z\n")

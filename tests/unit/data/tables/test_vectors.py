@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -11,9 +12,6 @@ import pytest
 
 from fedbus.data.errors import PreparationError, TableError
 from fedbus.data.examples import Examples, standardise, write_examples
-from fedbus.data.formats.table_files import read_table
-from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.table_rows import vectors_like
 from fedbus.data.tables.schema import CategoryColumn, DateColumn, NumberColumn, YesNoColumn
 from tests.unit.data.tables.prepared import prepared
 
@@ -40,11 +38,11 @@ def test_words_dates_and_yes_or_no_become_numbers(tmp_path: Path) -> None:
     assert found.users.columns == ("day", "job=cook", "job=nurse", "job=other", "smoker")
     assert found.users.values.tolist() == [[2, 0, 1, 0, 1], [0.5, 1, 0, 0, 0], [12, 0, 1, 0, 0], [1, 0, 0, 0, 1]]
     assert found.users.table is not None
-    assert found.users.table.columns == (
-        DateColumn(name="day", first="2024-05-01"),
+    assert found.users.table.columns[:2] == (
+        DateColumn(name="day", first="2024-05-01", last="2074-05-07", gap=3.875, flag=False),
         CategoryColumn(name="job", categories=("cook", "nurse")),
-        YesNoColumn(name="smoker"),
     )
+    assert isinstance(found.users.table.columns[2], YesNoColumn)
 
 
 def test_values_have_different_names_if_a_category_is_called_other(tmp_path: Path) -> None:
@@ -130,40 +128,19 @@ def test_pixels_are_kept_together(name: str, tmp_path: Path) -> None:
     assert np.allclose(users.scaling.mean[0], pixels.mean())
 
 
-def test_with_the_schema_of_another_table_the_hint_on_missing_values_names_that_table(tmp_path: Path) -> None:
-    (tmp_path / "site.csv").write_text(PEOPLE.replace("1.75", ""))
-    site, notes = read_table(tmp_path / "site.csv"), []
-
-    def kept(**options: Any) -> int:
-        schema = prepared(PEOPLE, tmp_path, **options).users.table
-        return len(vectors_like(site, schema, SourceOptions(gaps="fill"), skip_unknown=False, note=notes.append).values)
-
-    assert kept() == 2
-    assert notes[-1].endswith("when you prepare the table that the schema comes from")
-    assert kept(gaps="fill") == 3
-
-
-def test_rows_with_a_missing_value_are_skipped_and_listed_or_filled(tmp_path: Path) -> None:
+def test_missing_values_are_imputed_and_only_rows_without_any_value_are_skipped(tmp_path: Path) -> None:
     table = "age,height,label\n30,1.5,a\n40,,b\n,,b\n50,2,a\n"
     found = prepared(table, tmp_path)
-    assert found.users.values.tolist() == [[30, 1.5], [50, 2]]
-    assert [(row.source, row.reason) for row in found.users.skipped] == [
-        ("row 3", "no value in column height"),
-        ("row 4", "no value in column age"),
-    ]
-    lost = "warning: skipped 2 rows with a missing value, 50% of all; the class 'b' loses most, 2 of 2"
-    assert f"{lost}; --gaps fill keeps them, with the mean of the column" in found.notes
-    filled = prepared(table, tmp_path, gaps="fill")
-    assert filled.users.values.tolist() == [[30, 1.5], [40, 1.75], [50, 2]]
-    assert filled.users.table is not None
-    assert [getattr(column, "gap", None) for column in filled.users.table.columns] == [40, 1.75]
+    assert found.users.values.tolist() == [[30, 1.5], [40, 1.75], [50, 2]]
+    assert [(row.source, row.reason) for row in found.users.skipped] == [("row 4", "no value in any column")]
+    assert "imputed missing values in height (1)" in found.notes
     manifests = [
         write_examples(tmp_path / str(at), part, name="n", licence="l")
         for at, part in enumerate(split for split in prepared(table, tmp_path, held_out=0.5)[:2] if split is not None)
     ]
-    assert [len(manifest.skipped) for manifest in manifests] == [2, 0]
-    with pytest.raises(TableError, match=r"every row.*row 2.*column a"):
-        prepared("a,b,label\n,1,x\n2,,y\n", tmp_path)
+    assert [len(manifest.skipped) for manifest in manifests] == [1, 0]
+    with pytest.raises(TableError, match="no row"):
+        prepared("a,b,label\n,1,x\n,2,y\n", tmp_path, column=["a"])
 
 
 @pytest.mark.parametrize("value", ["x", "inf", "1e300"])
@@ -236,9 +213,10 @@ def test_the_index_of_a_data_frame_is_left_out(tmp_path: Path) -> None:
 def test_a_number_column_has_its_range(tmp_path: Path) -> None:
     schema = prepared(PEOPLE, tmp_path).users.table
     assert schema is not None
+    about = partial(pytest.approx, rel=1e-4)
     assert schema.columns[:2] == (
-        NumberColumn(name="age", low=30, high=50),
-        NumberColumn(name="height", low=1.5, high=2),
+        NumberColumn(name="age", low=30, high=50).model_copy(update={"gap": about(40), "flag": False}),
+        NumberColumn(name="height", low=1.5, high=2).model_copy(update={"gap": about(1.75), "flag": False}),
     )
 
 
@@ -250,7 +228,7 @@ def test_numbers_may_have_a_unit_if_it_is_the_same_in_the_whole_column(tmp_path:
         ("3kg", "CA$ 8", "80 MB", "6 m/s", "3. OG", "b"),
     ]
     content = "\n".join(";".join(row) for row in [("weight", "price", "disk", "wind", "floor", "label"), *rows])
-    found = prepared(content, tmp_path, column=["weight", "price", "disk", "wind"], gaps="fill")
+    found = prepared(content, tmp_path, column=["weight", "price", "disk", "wind"])
     assert found.users.values[:, :2].tolist() == [[0.5, 7], [12, 1200], [1250, 5.5], [3, 8]]
     assert found.users.values[:, 2:].tolist() == [
         [0, 0, 1, 0, 5],
@@ -289,22 +267,6 @@ def test_many_notes_of_one_kind_become_one(tmp_path: Path) -> None:
     assert [note for note in found.notes if "outside" in note] == [
         "4 columns have values outside the range in the schema; for example, a: 1 value outside 1 to 2"
     ]
-
-
-@pytest.mark.parametrize(
-    ("complete", "start"),
-    [
-        (24, "skipped 3 rows with a missing value; --gaps fill"),
-        (
-            23,
-            "warning: skipped 3 rows with a missing value, 10% of all; the user 'Ulm' loses most, 1 of 1; --gaps fill",
-        ),
-    ],
-)
-def test_losing_over_a_tenth_of_the_rows_is_a_warning(complete: int, start: str, tmp_path: Path) -> None:
-    rows = "".join(f"{at * at},Bern,{at % 2}\n" for at in range(complete + 3))
-    found = prepared(f"size,town,label\n{rows},Bern,0\n,Bern,1\n,Ulm,0\n", tmp_path, user="town")
-    assert any(note.startswith(start) for note in found.notes)
 
 
 def test_numbers_among_many_different_words_are_left_out_as_ids(tmp_path: Path) -> None:

@@ -151,7 +151,8 @@ def test_rows_without_labels_get_the_score_of_the_run(fit: tuple, label: str, tm
     rows.to_csv(tmp_path / "rows.csv", index=False, sep=";", decimal=",")
 
     *answers, with_missing = predicted(run, tmp_path / "rows.csv")
-    assert [value for value in with_missing.values() if value] == ["302"]
+    assert with_missing["row"] == "302"
+    assert all(with_missing.values()) == (not fit)
     score = result_in(run)["score"]
     if label == "dear":
         assert np.mean([row["class"] for row in answers] == new.dear) == pytest.approx(score["accuracy"])
@@ -173,16 +174,21 @@ def test_rows_without_labels_get_the_score_of_the_run(fit: tuple, label: str, tm
 
 @pytest.mark.large
 @pytest.mark.parametrize("fit", ["linear", "additive"])
-def test_a_simulated_fit_fills_missing_values_as_its_training_did_and_empty_rows_stay(fit: str, tmp_path: Path) -> None:
+def test_only_an_exact_regression_has_no_answer_for_a_missing_value_and_empty_rows_stay(
+    fit: str, tmp_path: Path
+) -> None:
     flats = write_flats(tmp_path / "old.csv", 0)
     flats.assign(area=flats.area.mask(flats.index % 7 == 0)).to_csv(tmp_path / "old.csv", index=False)
-    columns = ["--label", "rent", "--column", "area", "--column", "town", "--gaps", "fill", "--held-out", 0.2]
+    columns = ["--label", "rent", "--column", "area", "--column", "town", "--held-out", 0.2]
     typed("data", "prepare", tmp_path / "old.csv", *columns, "-o", tmp_path / "data")
     typed("simulate", "--data", tmp_path / "data" / "users", *ONE_WORKER, "--model", fit, "-o", tmp_path / "run")
     mean = json.loads((tmp_path / "run" / "schema.json").read_bytes())["columns"][0]["gap"]
     (tmp_path / "rows.csv").write_text(f"area,town\n{mean},Ulm\n,\n\n,a footnote\n,Ulm\n")
     first, *empty, last = predicted(tmp_path / "run", tmp_path / "rows.csv")
-    assert float(last["estimate"]) == pytest.approx(float(first["estimate"]))
+    if fit == "linear":
+        assert last["estimate"] == ""
+    else:
+        assert float(last["estimate"]) == pytest.approx(float(first["estimate"]), rel=0.05)
     assert empty == [{"row": number, "estimate": ""} for number in "345"]
 
 

@@ -27,6 +27,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.data.dataset import SCHEMA_NAME, load_dataset
 from fedbus.data.preparing.options import Preparation
+from fedbus.data.tables.imputed_values import with_gaps
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,
@@ -65,7 +66,7 @@ def table(columns: tuple[list[str], ...], separator: str) -> str:
 def prepare_table(content: str, folder: Path) -> PreparedData:
     (folder / "people.csv").write_text(content)
     return prepare_data(
-        Preparation(folder / "people.csv", folder / "data", label="ill", gaps="fill", gap_code=["-99999"], held_out=0.2)
+        Preparation(folder / "people.csv", folder / "data", label="ill", gap_code=["-99999"], held_out=0.2)
     )
 
 
@@ -139,12 +140,12 @@ def test_the_program_predicts_for_the_original_rows(
     assert len(run_program(card)) == 1
 
 
-def test_the_program_predicts_only_for_rows_without_missing_values_that_the_schema_does_not_fill(
+def test_the_program_imputes_missing_values_also_under_a_stored_schema_that_skipped_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     columns = (NumberColumn(name="age", low=0, high=9, gap=4), NumberColumn(name="dose", low=0, high=9))
-    schema = TableSchema(columns=columns, label=ClassLabel(name="ill", classes=CLASSES))
+    schema = with_gaps(TableSchema(columns=columns, label=ClassLabel(name="ill", classes=CLASSES)), None)
     spec = VectorSpec(architecture="Linear", values=2, classes=CLASSES, parameters_total=1, licence="MIT")
     # The second class wins if the dose is larger than the age.
     write_linear(tmp_path / "m.onnx", np.eye(2, dtype=np.float32), Scaling(mean=(0, 0), deviation=(1, 1)), spec)
@@ -152,9 +153,9 @@ def test_the_program_predicts_only_for_rows_without_missing_values_that_the_sche
     manifest = load_manifest(DEFAULT_ARTIFACTS, verify=False).model_copy(update={"model": spec})
     card = usage_section(manifest, pretrained=False, onnx="m.onnx", table=schema)
     (tmp_path / ROWS).write_text("age,dose\n1,2\n3,?\n,5\n2,1\n")
-    assert output_of(card) == ["row 3 is left out: no value in the column dose", "['yes', 'yes', 'no']"]
-    (tmp_path / ROWS).write_text("age,dose\n1,\n")
-    assert output_of(card) == ["row 2 is left out: no value in the column dose", "[]"]
+    assert output_of(card) == ["['yes', 'yes', 'yes', 'no']"]
+    (tmp_path / ROWS).write_text("age,dose\n,\nNA,NA\n")
+    assert output_of(card) == ["row 2 is left out: it is empty", "['yes']"]
 
 
 @pytest.mark.parametrize(

@@ -46,7 +46,7 @@ def test_the_outputs_of_a_study_have_escapes_and_its_program_still_predicts(caps
 
 def test_python_prints_a_dataset_and_its_errors_with_escapes() -> None:
     rows = coloured(cohort(0))
-    assert r"\x1b[31mred" in repr(fedbus.prepare(rows, label="ill", gaps="fill", held_out=0.2))
+    assert r"\x1b[31mred" in repr(fedbus.prepare(rows, label="ill", held_out=0.2))
     with pytest.raises(fedbus.FedbusError) as refused:
         fedbus.prepare(rows, label="missing", held_out=0.2)
     printed = "".join(traceback.format_exception_only(refused.value))

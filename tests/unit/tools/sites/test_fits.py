@@ -216,7 +216,7 @@ def test_simulated_users_get_the_pooled_model_with_any_partition(partition):
     rows = cohort(0, count=600)
     rows.to_csv("rows.csv", index=False)
     cohort(1).to_csv("test.csv", index=False)
-    command("data prepare rows.csv --label ill --held-out test.csv --standardise --gaps fill -o data")
+    command("data prepare rows.csv --label ill --held-out test.csv --standardise -o data")
     command(f"simulate --data data/users --model linear --users 30 --partition {partition} --include all -o out")
 
     assert_as_pooled(pd.read_csv("out/coefficients.csv"), [rows], "ill")

@@ -14,7 +14,6 @@ from hypothesis import strategies as st
 from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.artifacts.exported.table_program import table_usage
 from fedbus.data.tables.column_arrays import object_column
-from fedbus.data.tables.content import Contents
 from fedbus.data.tables.days import days_in, in_century_until
 from fedbus.data.tables.encode import encode
 from fedbus.data.tables.few_bits import as_typed
@@ -122,7 +121,7 @@ def test_new_rows_get_the_century_of_the_schema_or_a_note():
     column = DateColumn(name="x", first="1955-03-15")
 
     def encoded(**fields):
-        return encode(table, [column.model_copy(update=fields)], Contents(table, Notation()), known=True)
+        return encode(table, [column.model_copy(update=fields)], Notation(), known=True)
 
     assert "two-digit years" in encoded().notes[0]
     assert encoded(last="2020-01-01").values.tolist() == [[0], [36_525]]
