@@ -135,6 +135,15 @@ def _encode_texts(tokenizer: Any, texts: Sequence[str], length: int) -> NDArray[
     return values
 
 
+def special_tokens(tokenizer: Tokenizer) -> tuple[list[int], list[int]]:
+    """Return the tokens that the tokenizer puts before and after every text to classify."""
+    letter = tokenizer.encode("a")[:1].tolist()
+    text = tokenizer.encode_texts(["a"], MAX_TOKENS)
+    ids = text[text != PADDING].tolist()
+    position = ids.index(letter[0]) if letter else len(ids)
+    return ids[:position], ids[position + len(letter) :]
+
+
 def usual_length(texts: Sequence[str | None], tokenizer: Tokenizer) -> int:
     """Return a length in tokens that cuts few of the texts, and is at most `MAX_TOKENS` or `MAX_BYTES`."""
     longest = MAX_BYTES if tokenizer.classes == BYTES else MAX_TOKENS

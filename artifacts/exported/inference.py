@@ -10,10 +10,11 @@ from pathlib import Path
 
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.graph_names import INPUTS, PIXELS
-from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec
 from fedbus.artifacts.weights import Weights, has_small_backbone
 from fedbus.data.tables.schema import Scaling
+from fedbus.data.tokens import open_tokenizer, special_tokens
 
 TASK_TYPE_KEY = "fedbus.kind"
 MODEL_SPEC_KEY = "fedbus.model"
@@ -93,7 +94,8 @@ def inference_pieces(
         whole_graph.add_standardisation(model, source, scaling)
         properties = {**properties, SCALING_KEY: scaling.model_dump_json()}
     if for_web and isinstance(manifest.model, TextClassifierSpec):
-        whole_graph.take_token_ids(model, manifest.model)
+        _, closing = special_tokens(open_tokenizer(files[TOKENIZER]))
+        whole_graph.take_token_ids(model, manifest.model, closing)
     if outputs:
         whole_graph.keep_outputs(model, outputs)
     whole_graph.return_estimate(model, manifest.model)

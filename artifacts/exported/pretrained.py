@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -32,12 +32,13 @@ from fedbus.artifacts.options import LORA_SCALE
 from fedbus.artifacts.train_mode import parse_mode
 from fedbus.artifacts.weights import Weights
 from fedbus.bus.process.files import write_atomically
-from fedbus.data.tokens import TOKENIZER_NAME
+from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
 from fedbus.data.wording import markdown_text, some_of
 
 CONFIG = "config.json"
 WEIGHTS = "model.safetensors"
 PROCESSOR = "preprocessor_config.json"
+TOKENIZER_CONFIG = "tokenizer_config.json"
 CARD = "README.md"
 ADAPTER_CONFIG = "adapter_config.json"
 ADAPTER_WEIGHTS = "adapter_model.safetensors"
@@ -110,6 +111,23 @@ def write_tokenizer(folder: Path, files: Mapping[str, Path]) -> list[Path]:
     return [_write(folder / TOKENIZER_NAME, files[TOKENIZER].read_bytes())] if TOKENIZER in files else []
 
 
+def write_tokenizer_settings(folder: Path, manifest: ArtifactManifest, files: Mapping[str, Path]) -> list[Path]:
+    """Make transformers and transformers.js encode a text classifier's texts as in the training. Return the paths."""
+    spec = manifest.model
+    if not isinstance(spec, TextClassifierSpec) or TOKENIZER not in files:
+        return []
+    settings = {
+        # Only this class follows tokenizer.json. That of the model's family has its own rules, such as lower case.
+        "tokenizer_class": "PreTrainedTokenizerFast",
+        "model_max_length": spec.tokens,
+        "pad_token": open_tokenizer(files[TOKENIZER]).classes[spec.padding],
+        # tokenizer.json may name other sides, which the training has ignored.
+        "padding_side": "right",
+        "truncation_side": "right",
+    }
+    return [write_json(folder / TOKENIZER_CONFIG, settings)]
+
+
 def whole_tensors(manifest: ArtifactManifest, weights: Weights) -> Weights:
     """Return the tensors of the full model, with LoRA merged.
 
@@ -174,9 +192,12 @@ def write_adapter(folder: Path, manifest: ArtifactManifest, weights: Weights) ->
             "peft has no place for the head of this model, which takes the mean of all tokens",
             hint="export the full model: --format safetensors",
         )
-    names = [tensor.name for tensor in manifest.trainable]
+    # The build puts text classifiers of transformers into another module, as its attribute `model`.
+    prefix = "model." if isinstance(manifest.model, TextClassifierSpec) and not is_own(manifest) else ""
+    trained = [tensor.name.removeprefix(prefix) for tensor in manifest.trainable]
+    tensors, saved = _adapter_tensors(trained, {name.removeprefix(prefix): value for name, value in weights.items()})
     # peft wants the last part of each adapted module's name, such as "q_proj" of "….q_proj.lora_A.weight".
-    adapted = {name.removesuffix(".lora_A.weight").rsplit(".", 1)[1] for name in names if "lora_A" in name}
+    adapted = {_module_of(name).rpartition(".")[2] for name in tensors if "lora_A" in name}
     config = {
         "peft_type": "LORA",
         "base_model_name_or_path": str(manifest.base.get("source", manifest.base.get("name", ""))),
@@ -187,15 +208,28 @@ def write_adapter(folder: Path, manifest: ArtifactManifest, weights: Weights) ->
         "fan_in_fan_out": False,
         "inference_mode": True,
         "target_modules": sorted(adapted),
-        "modules_to_save": ["classifier"],
+        "modules_to_save": saved,
     }
-    # The build puts text classifiers of transformers into another module, as its attribute `model`.
-    prefix = "model." if isinstance(manifest.model, TextClassifierSpec) and not is_own(manifest) else ""
-    tensors = {f"{_PEFT_PREFIX}{name.removeprefix(prefix)}": weights[name] for name in names}
+    for_peft = {f"{_PEFT_PREFIX}{name}": value for name, value in tensors.items()}
     return [
         write_json(folder / ADAPTER_CONFIG, config),
-        _write(folder / ADAPTER_WEIGHTS, save(tensors, {"format": "pt"})),
+        _write(folder / ADAPTER_WEIGHTS, save(for_peft, {"format": "pt"})),
     ]
+
+
+def _adapter_tensors(trained: Sequence[str], weights: Weights) -> tuple[Weights, list[str]]:
+    """Return the tensors of an adapter, and the modules that it replaces whole instead of adapting them."""
+    heads = tuple({_module_of(name) for name in trained if is_model_parameter(name)})
+    # peft replaces every module whose name ends like a head's, such as DistilBERT's pre_classifier. Those get their
+    # LoRA merged.
+    replaced = {name: value for name, value in weights.items() if _module_of(name).endswith(heads)}
+    matrices = {name: weights[name] for name in trained if name not in replaced}
+    return matrices | merge_lora(replaced), sorted({_module_of(name) for name in replaced})
+
+
+def _module_of(tensor: str) -> str:
+    """Return the name of the layer that a tensor belongs to, or that it adapts."""
+    return re.sub(r"(\.lora_[AB])?\.\w+$", "", tensor)
 
 
 def write_card(folder: Path, manifest: ArtifactManifest, about: str) -> Path:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from fedbus.artifacts.exported import table_program
 from fedbus.artifacts.exported.image_program import image_usage
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY
+from fedbus.artifacts.exported.model_info import MODEL_INFO
+from fedbus.artifacts.exported.pretrained import is_own
 from fedbus.artifacts.graph_names import ESTIMATE, INPUTS, LOGITS, PIXELS
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
@@ -106,6 +108,31 @@ def _columns_table(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
     return "\n".join(lines)
 
 
+def adapter_usage(manifest: ArtifactManifest) -> str:
+    """Return the section that loads a LoRA adapter with peft, or "" if only its owner can build the base model."""
+    if is_own(manifest):
+        return ""
+    inputs = "Sequence" if isinstance(manifest.model, TextClassifierSpec) else "Image"
+    model_class = f"AutoModelFor{inputs}Classification"
+    return f"""## Load the adapter
+
+The base model needs the run's classes, whose number and order can differ from its own:
+
+```python
+{code_without_reports(HUGGING_FACE)}
+import json, pathlib
+from peft import PeftConfig, PeftModel
+from transformers import {model_class}
+
+classes = dict(enumerate(json.loads(pathlib.Path("{MODEL_INFO}").read_bytes())["classes"]))
+name = PeftConfig.from_pretrained(".").base_model_name_or_path
+base = {model_class}.from_pretrained(
+    name, id2label=classes, ignore_mismatched_sizes=True, trust_remote_code=False
+)
+model = PeftModel.from_pretrained(base, ".").eval()
+```"""
+
+
 def _image_with_transformers(manifest: ArtifactManifest) -> str:
     config = manifest.base.get("config")
     # transformers only wraps the models of timm, so their weights load only if timm is installed.
@@ -147,7 +174,8 @@ def _text_usage(manifest: ArtifactManifest, *, pretrained: bool, onnx: str) -> s
     programs = [f"First copy the `{TOKENIZER_NAME}` of the training data into this folder."] if lacks_tokenizer else []
     if onnx:
         programs.append(_texts_with_onnxruntime(onnx, has_tokenizer=lacks_tokenizer or TOKENIZER in manifest.files))
-    if pretrained:
+    # transformers has no tokenizer whose tokens are plain bytes.
+    if pretrained and (lacks_tokenizer or TOKENIZER in manifest.files):
         programs.append(_texts_with_transformers(manifest))
     return "\n\n".join(["## Use it", *programs]) if programs else ""
 

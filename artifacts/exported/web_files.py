@@ -13,10 +13,8 @@ from fedbus.artifacts.exported.pretrained import CONFIG, PROCESSOR, write_json
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import ModelInput, input_of
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec
-from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
 
 LIBRARY = "https://cdn.jsdelivr.net/npm/@huggingface/transformers@4.3.2"
-TOKENIZER_CONFIG = "tokenizer_config.json"
 WEB_FOLDER = Path("onnx")
 _WEB_GRAPHS = {"fp32": WEB_FOLDER / "model.onnx", "q8": WEB_FOLDER / "model_quantized.onnx"}
 """Where transformers.js looks for the graph, by its name for the type of the weights."""
@@ -47,7 +45,7 @@ def _weight_type(*, eight_bits: bool) -> str:
 
 
 def write_web_settings(folder: Path, manifest: ArtifactManifest, *, eight_bits: bool) -> list[Path]:
-    """Write or extend the configuration and the settings for the inputs, after all other files. Return the paths."""
+    """Write or extend the configuration and the settings for images, after all other files. Return the paths."""
     spec = manifest.model
     if (folder / CONFIG).exists():
         config = json.loads((folder / CONFIG).read_bytes())
@@ -56,12 +54,10 @@ def write_web_settings(folder: Path, manifest: ArtifactManifest, *, eight_bits: 
         model_type = "bert" if isinstance(spec, TextClassifierSpec) else "vit"
         config = {"model_type": model_type, **class_settings(spec.classes)}
     config["transformers.js_config"] = {"dtype": _weight_type(eight_bits=eight_bits)}
-    if isinstance(spec, TextClassifierSpec):
-        padding = open_tokenizer(folder / TOKENIZER_NAME).classes[spec.padding]
-        inputs = write_json(folder / TOKENIZER_CONFIG, {"model_max_length": spec.tokens, "pad_token": padding})
-    else:
-        inputs = write_json(folder / PROCESSOR, plain_settings(manifest))
-    return [write_json(folder / CONFIG, config), inputs]
+    paths = [write_json(folder / CONFIG, config)]
+    if isinstance(spec, ImageSpec):
+        paths.append(write_json(folder / PROCESSOR, plain_settings(manifest)))
+    return paths
 
 
 def web_usage(manifest: ArtifactManifest) -> str:

@@ -113,22 +113,36 @@ def keep_outputs(model: Any, outputs: Sequence[int]) -> None:
     graph.output[0].type.tensor_type.shape.dim[1].dim_value = len(outputs)
 
 
-def take_token_ids(model: Any, spec: TextClassifierSpec) -> None:
-    """Let a text classifier take the `input_ids` of Hugging Face's tokenizers: int64, and of any length."""
+def take_token_ids(model: Any, spec: TextClassifierSpec, closing: Sequence[int]) -> None:
+    """Let a text classifier take the `input_ids` of Hugging Face's tokenizers: int64, and of any length.
+
+    `closing` are the special tokens at the end of every text. transformers.js cuts them off a long text, so the graph
+    puts them back.
+    """
     graph = model.graph
     source = graph.input[0].name
     nodes = [
         helper.make_node("Pad", [_TOKEN_IDS, "tokens.margins", "tokens.padding"], ["tokens.padded"]),
         helper.make_node("Slice", ["tokens.padded", "tokens.start", "tokens.end", "tokens.axis"], ["tokens.cut"]),
-        helper.make_node("Cast", ["tokens.cut"], [source], to=TensorProto.FLOAT),
+        helper.make_node("Gather", ["tokens.cut", "tokens.last_position"], ["tokens.last"], axis=1),
+        helper.make_node("Equal", ["tokens.last", "tokens.padding"], ["tokens.is_short"]),
+        helper.make_node("Less", ["tokens.positions", "tokens.first_closing"], ["tokens.is_text"]),
+        helper.make_node("Or", ["tokens.is_short", "tokens.is_text"], ["tokens.stays"]),
+        helper.make_node("Where", ["tokens.stays", "tokens.cut", "tokens.closing"], ["tokens.closed"]),
+        helper.make_node("Cast", ["tokens.closed"], [source], to=TensorProto.FLOAT),
     ]
     replace_all(graph.node, [*nodes, *graph.node])
+    first_closing = spec.tokens - len(closing)
     constants = {
         "margins": [0, 0, 0, spec.tokens],
         "padding": spec.padding,
         "start": [0],
         "end": [spec.tokens],
         "axis": [1],
+        "last_position": [spec.tokens - 1],
+        "positions": range(spec.tokens),
+        "first_closing": first_closing,
+        "closing": [spec.padding] * first_closing + list(closing),
     }
     graph.initializer.extend(
         numpy_helper.from_array(np.array(value, np.int64), f"tokens.{name}") for name, value in constants.items()

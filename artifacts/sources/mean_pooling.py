@@ -9,7 +9,7 @@ from typing import Any
 import torch
 
 from fedbus.artifacts.sources.named_head import are_codes, head_from_names
-from fedbus.data.tokens import PADDING, Tokenizer
+from fedbus.data.tokens import PADDING, Tokenizer, special_tokens
 
 _FEATURE_LENGTH = 12.0
 """Length (L2 norm) of the feature vector of each text.
@@ -110,13 +110,7 @@ class MeanPoolingClassifier(torch.nn.Module):
 
 def _random_texts(tokenizer: Tokenizer, length: int, generator: torch.Generator) -> torch.Tensor:
     """Return texts of random tokens, int64 [n, length], with the special tokens at their beginning and end."""
-    # The special tokens are those that the tokenizer puts around a text of one letter.
-    letter = tokenizer.encode("a")[:1].tolist()
-    text = tokenizer.encode_texts(["a"], length)
-    ids = text[text != PADDING].tolist()
-    position = ids.index(letter[0]) if letter else len(ids)
-    before = torch.tensor(ids[:position]).expand(_RANDOM_TEXTS, -1)
-    after = torch.tensor(ids[position + len(letter) :]).expand(_RANDOM_TEXTS, -1)
+    before, after = (torch.tensor(ids).expand(_RANDOM_TEXTS, -1) for ids in special_tokens(tokenizer))
     shape = (_RANDOM_TEXTS, length - before.shape[1] - after.shape[1])
     vocabulary_size = len(tokenizer.classes)
     random_ids = torch.randint(vocabulary_size, shape, generator=generator)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 import pytest
@@ -17,12 +17,12 @@ from huggingface_hub.errors import HfHubHTTPError, LocalEntryNotFoundError
 from fedbus.tools.exports.trackers import causes_of
 from tests.conftest import MACHINE_CERTIFICATES
 
-_FILES = ["*.json", "*.md", "*.txt", "model*.safetensors"]
+_FILES = ("*.json", "*.md", "*.txt", "model*.safetensors")
 _REFUSALS = (401, 403, 404)
 
 
 @contextmanager
-def hub_model(name: str) -> Iterator[None]:
+def hub_model(name: str, files: Sequence[str] = _FILES) -> Iterator[None]:
     """Download a model into the hub client's cache, unless it is there. Let this block and its processes reach the hub.
 
     Skips the test if the hub refuses the model, or if there is no network. Any other failure fails the test.
@@ -35,15 +35,15 @@ def hub_model(name: str) -> Iterator[None]:
         # The hub's client keeps one HTTP client, which loads certificates when it is created.
         close_session()
         try:
-            _download(name)
+            _download(name, files)
             yield
         finally:
             close_session()
 
 
-def _download(name: str) -> None:
+def _download(name: str, files: Sequence[str]) -> None:
     try:
-        snapshot_download(name, allow_patterns=_FILES)
+        snapshot_download(name, allow_patterns=list(files))
     except (HfHubHTTPError, LocalEntryNotFoundError) as error:
         causes = list(causes_of(error))
         answers = [cause.response.status_code for cause in causes if isinstance(cause, HfHubHTTPError)]

@@ -29,8 +29,9 @@ from fedbus.artifacts.exported.pretrained import (
     write_pretrained,
     write_state,
     write_tokenizer,
+    write_tokenizer_settings,
 )
-from fedbus.artifacts.exported.usage import usage_section
+from fedbus.artifacts.exported.usage import adapter_usage, usage_section
 from fedbus.artifacts.exported.web_files import WEB_FOLDER, suits_web, web_graph, web_usage, write_web_settings
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -182,7 +183,10 @@ def _write_graph_model(
     if has_onnx:
         paths += _write_graphs(model, manifest, out, eight_bits=eight_bits, is_for_web=is_for_web)
     paths += write_tokenizer(out, model.files)
-    if ExportFormat.ADAPTER in forms:
+    has_adapter = ExportFormat.ADAPTER in forms
+    if is_pretrained or is_for_web or has_adapter:
+        paths += write_tokenizer_settings(out, manifest, model.files)
+    if has_adapter:
         paths += write_adapter(out, manifest, weights)
     paths += _write_raw_and_schema(model, out, forms)
     write_atomically(out / MODEL_INFO, model_info(manifest, model.scaling, model.outputs))
@@ -195,6 +199,7 @@ def _write_graph_model(
         measure(out / INFERENCE) if eight_bits else describe_precision(manifest),
         describe_predicting(manifest.model, has_table=model.table is not None) if has_onnx else "",
         usage_section(manifest, pretrained=is_pretrained, onnx=onnx_file, scaling=model.scaling, table=model.table),
+        adapter_usage(manifest) if has_adapter else "",
         web_usage(manifest) if is_for_web else "",
         describe_info(manifest, model.scaling, model.outputs),
     ]

@@ -19,7 +19,13 @@ from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.class_texts import class_texts
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.exported.inference import inference_model
-from fedbus.artifacts.exported.pretrained import find_config, is_own, write_pretrained, write_tokenizer
+from fedbus.artifacts.exported.pretrained import (
+    find_config,
+    is_own,
+    write_pretrained,
+    write_tokenizer,
+    write_tokenizer_settings,
+)
 from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.model_specs import TextClassifierSpec
@@ -83,6 +89,7 @@ def printed_by_programs(
     out.mkdir()
     (out / "inference.onnx").write_bytes(inference_model(manifest, files, weights))
     write_tokenizer(out, files)
+    write_tokenizer_settings(out, manifest, files)
     if is_loadable := not is_own(manifest):
         write_pretrained(out, manifest, weights, find_config(manifest, weights, ()))
     monkeypatch.chdir(out)
