@@ -179,8 +179,8 @@ async def test_the_card_has_the_score_on_examples_that_did_not_select_the_model(
         write_model(model, tmp_path, [ExportFormat.RAW])
     card = (tmp_path / "README.md").read_text()
     assert model.round == 1
-    assert "test examples: 70.0%" in card
-    assert "has an accuracy of 60.0% on the test split" in card
+    assert "Accuracy on the test split: 60.0%" in card
+    assert "70.0%" not in card
 
 
 async def test_without_the_base_models_config_nothing_is_written(bus: Bus, unique_run: str, tmp_path: Path) -> None:

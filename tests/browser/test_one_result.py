@@ -89,26 +89,26 @@ async def test_commands_and_python_have_one_result(finished: System, monkeypatch
     assert settings.token is not None
     monkeypatch.setenv("NATS_URL", settings.url)
     monkeypatch.setenv("NATS_TOKEN", settings.token.get_secret_value())
-    assert "88.3% round 1, no clear change" in await said("run", "list")
+    assert "83.3% round 1, no clear change" in await said("run", "list")
     shown = await said("run", "show", RUN)
     assert "result round 1," in shown
-    assert "accuracy 88.3%, no clear change" in shown
+    assert "accuracy 83.3%, no clear change" in shown
     for command in ("watch", "report"):
-        assert "result: round 1, accuracy 88.3% on test images, no clear change" in await said(command, RUN)
+        assert "result: round 1, accuracy 83.3% on the test split, no clear change" in await said(command, RUN)
     async with fedbus.connect() as session:
         run = await session.get_run(RUN)
-        assert "accuracy 88.3% with round 1" in repr(await run.report())
+        assert "accuracy 83.3% with round 1" in repr(await run.report())
 
 
 async def test_list_headline_and_download_have_that_result(finished: System, chromium: Browser) -> None:
     async with finished.gateway() as url, await chromium.new_page(viewport={"width": 1280, "height": 900}) as page:
         await page.goto(f"{url}/#/?token={TOKEN}")
-        await expect(page.locator("td.run-score :is(b, span)")).to_have_text(["88.3%", "round 1", "no clear change"])
+        await expect(page.locator("td.run-score :is(b, span)")).to_have_text(["83.3%", "round 1", "no clear change"])
         assert await page.locator("td.run-score").evaluate("cell => cell.offsetHeight") < 70, "two lines"
         await page.set_viewport_size({"width": 390, "height": PHONE_HEIGHT})
         await go(page, f"runs/{RUN}")
         await expect(page.locator("#quality h2")).to_have_text("The model after round 1")
-        await expect(page.locator(".leading dd")).to_have_text("88.3%")
+        await expect(page.locator(".leading dd")).to_have_text("83.3%")
         await expect(page.locator("#curves .u-legend")).to_contain_text("88.3%")
         await expect(page.locator(".margin [data-tone=unclear]")).to_have_text("No clear change from")
         await expect(page.get_by_role("button", name="Download round 1")).to_be_visible()

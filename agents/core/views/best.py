@@ -32,7 +32,7 @@ class ScoredRound(NamedTuple):
     """A round and the score of its model on held-out examples.
 
     Attributes:
-        score: the score on all examples. Texts show this one, so that each model has a single accuracy there.
+        score: the score on all examples, which curves and tables show.
         halves: the scores on the ``selection`` half and on the ``report`` half, if they are known.
         criterion: the measure that decides (``--best-by``).
         users: the sites whose examples gave the score. It is empty if the server has the examples.
@@ -62,22 +62,25 @@ class ScoredRound(NamedTuple):
         # A backdoor's success rate plays no part in the selection, so its value on all examples is unbiased.
         return self.halves.report.model_copy(update={"backdoor": self.score.backdoor})
 
+    def on_report_half(self) -> ScoredRound:
+        """Return the round with the ``reported`` score, and the number of examples behind that."""
+        if self.halves is None:
+            return self
+        return self._replace(score=self.reported, examples=self.examples - self.examples // 2)
 
-REPORT_HALF = "the test split, which took no part in stopping"
-"""Names the report half at the end of a sentence. Early stopping decides on the selection half too."""
+
+REPORT_HALF = "the test split"
+"""Names the report half, which neither chooses a round nor stops a run."""
+
+
+def measured_on(noun: str, *, is_independent: bool) -> str:
+    """Name the examples behind a score, such as "test images"."""
+    return REPORT_HALF if is_independent else f"test {noun}"
 
 
 def name_of(round_number: int) -> str:
     """Return the name of a round for the middle of a sentence."""
     return "the base model" if round_number == 0 else f"round {round_number}"
-
-
-def choice_note(best: int, merits: Mapping[int, float]) -> str:
-    """Return a remark to append to the best round's score if another round is better on all examples, or else "".
-
-    That can happen because only one half selects the best round. ``merits`` has the merit on all examples by round.
-    """
-    return ", chosen on their validation split" if is_outdone(best, merits) else ""
 
 
 def is_outdone(number: int, merits: Mapping[int, float]) -> bool:

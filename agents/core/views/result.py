@@ -12,7 +12,7 @@ from pydantic import Field
 
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, best_round, name_of
+from fedbus.agents.core.views.best import ScoredRound, best_round, measured_on, name_of
 from fedbus.agents.core.views.chance import Verdict, change_text, verdict_on
 from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.metric import criterion_text
@@ -27,7 +27,7 @@ class RunResult(Frozen):
     score: Score
     base: Score | None = Field(description="the base model on the same examples; null if a comparison would mislead")
     examples: int = Field(description="number of test examples behind both scores")
-    is_independent: bool = Field(description="true in a run with a stop rule: these are only the test split")
+    is_independent: bool = Field(description="true if scores have chosen the round: these are only the test split")
     change: Verdict | None = Field(description="of the main measure against the base model; unclear: within chance")
 
     @property
@@ -55,7 +55,7 @@ class RunResult(Frozen):
 
     def headline(self, criterion: Criterion, noun: str) -> str:
         """Return a text such as "round 9, accuracy 80.7% on held-out images". Another criterion comes first."""
-        where = REPORT_HALF if self.is_independent else f"test {noun}"
+        where = measured_on(noun, is_independent=self.is_independent)
         parts = (name_of(self.round), self.further_figure(criterion), f"{self.figure} on {where}")
         return ", ".join(filter(None, parts))
 
@@ -83,11 +83,18 @@ def result_round(scores: Collection[ScoredRound], newest: int, *, has_ended: boo
     return model.round if model and model.round > 0 else newest
 
 
-def result_of(model: ScoredRound, base: ScoredRound | None, has: RunContents, *, has_stop_rule: bool) -> RunResult:
-    """Return the figures of the ``result_model``."""
-    is_independent = has_stop_rule and model.halves is not None
-    score = model.reported if is_independent else model.score
-    examples = model.examples - model.examples // 2 if is_independent else model.examples
+def is_chosen(scores: Collection[ScoredRound], has: RunContents, *, has_ended: bool, has_stop_rule: bool) -> bool:
+    """Return whether the selection half has decided which model is the result, or when the run ends."""
+    has_rivals = has.interim_models and not has.shared_model and any(scored.round > 1 for scored in scores)
+    return has_stop_rule or (has_ended and has_rivals)
+
+
+def result_of(model: ScoredRound, base: ScoredRound | None, has: RunContents, *, is_chosen: bool) -> RunResult:
+    """Return the headline figures of a model. If it ``is_chosen``, they leave out the examples that chose it."""
+    is_independent = is_chosen and model.halves is not None
+    shown = model.on_report_half() if is_independent else model
+    score = shown.score
+    examples = shown.examples
     # A gain over an untrained head, or over the starting point of a solver, would only flatter.
     has_rival = model.round > 0 and has.interim_models and not has.untrained_base
     base_score = None

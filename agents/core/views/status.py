@@ -24,7 +24,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with, rounds_in
 from fedbus.agents.core.views.contents import BEFORE_START, RunContents, contents_of
 from fedbus.agents.core.views.model_choice import ModelChoice
-from fedbus.agents.core.views.result import RunResult, result_model, result_of
+from fedbus.agents.core.views.result import RunResult, is_chosen, result_model, result_of
 from fedbus.agents.core.views.wording import DEFAULT_WORDING, Wording, wording_of
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.envelope import Stored
@@ -183,4 +183,5 @@ class RunSummary(RunPhase):
         model = result_model(scores, has_ended=self.finished is not None, shared=shared)
         if model is None or self.has.only_guesses(model.round):
             return None
-        return result_of(model, self._scores[0], self.has, has_stop_rule=self.has_stop_rule)
+        chosen = is_chosen(scores, self.has, has_ended=self.finished is not None, has_stop_rule=self.has_stop_rule)
+        return result_of(model, self._scores[0], self.has, is_chosen=chosen)

@@ -4,6 +4,7 @@
  * Small and old runs have no halves. Mirrors agents/core/views/best.py.
  */
 import type { Halves, Score } from '../schemas/generated/events';
+import { hasBestRound } from './contents';
 import { merit } from './criterion';
 import type { RunView } from './run_view';
 
@@ -65,10 +66,14 @@ export function bestRound(view: RunView): ScoredRound | null {
 }
 
 /**
- * Return true if a model's result must come from the report half alone. A run with early stopping (`has_stop_rule`) has
- * used the selection half to decide when to end, so a score that includes that half would be too optimistic.
+ * Return true if a model's result must come from the report half alone. The selection half has then decided when to end
+ * or which round is the result, so a score that includes it would be too optimistic.
  */
-export const isIndependent = (view: RunView, { halves }: ScoredRound): boolean => view.has_stop_rule && halves !== null;
+export function isIndependent(view: RunView, { halves }: ScoredRound): boolean {
+  if (halves === null) return false;
+  if (view.has_stop_rule) return true;
+  return view.finished_at !== null && hasBestRound(view.has) && scoredRounds(view).some(({ round }) => round > 1);
+}
 
 /** Return the score that counts as a model's result. */
 export const resultOf = (view: RunView, scored: ScoredRound): Score =>

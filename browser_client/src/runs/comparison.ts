@@ -9,6 +9,8 @@ import {
   type Ranked,
   WEAK_ACCURACY,
 } from '../schemas/generated/results';
+import { heldOutAgreement } from './agreement';
+import { isIndependent } from './best';
 import { type Verdict, verdictOn } from './chance';
 import type { Playback } from './playback';
 import { shownModel } from './result';
@@ -27,7 +29,7 @@ export interface Baseline {
   readonly accuracy: number;
 }
 
-/** Accuracies on all held-out photos. A new head has neither `base` nor `baseline`. */
+/** Baseline and labeller are measured on all held-out photos. A new head has neither `base` nor `baseline`. */
 export interface Comparison {
   readonly images: number;
   readonly trained: number;
@@ -68,14 +70,16 @@ export function baselineOf(ranked: readonly Ranked[], { by_class }: LabelCounts)
 export function comparisonOf(playback: Playback, baseline: Baseline | null = null): Comparison | null {
   const { view } = playback;
   if (view.finished_at === null || !view.has.labeller || !view.has.classes) return null;
-  const evaluation = view.rounds.get(shownModel(view)?.round ?? 0)?.evaluation;
-  if (!evaluation) return null;
+  const model = shownModel(view);
+  const evaluation = view.rounds.get(model?.round ?? 0)?.evaluation;
+  if (!model || !evaluation) return null;
+  const { images, base, trained } = heldOutAgreement(evaluation, isIndependent(view, model));
   // An own evaluator may use other photos than those on which the labeller was measured.
   const labeller = evaluation.evaluator ? null : playback.latestData('fedbus.run.started')?.labeller_score;
   return {
-    images: evaluation.images,
-    trained: evaluation.updated.accuracy ?? 0,
-    base: view.has.untrained_base ? null : (evaluation.base.accuracy ?? 0),
+    images,
+    trained,
+    base: view.has.untrained_base ? null : base,
     baseline: baseline?.accuracy ?? null,
     labeller: labeller ? labeller.right / labeller.images : null,
   };

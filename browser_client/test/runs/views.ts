@@ -104,7 +104,8 @@ export function runJson(view: RunView): object {
     best_round: best?.round ?? null,
     best_accuracy: best && (best.halves?.report ?? best.score).accuracy,
     best_is_independent: best && best.halves !== null,
-    independent_result: latest && isIndependent(view, latest) ? scoreJson(resultOf(view, latest)) : null,
+    independent_result:
+      latest && view.has_stop_rule && isIndependent(view, latest) ? scoreJson(resultOf(view, latest)) : null,
     cost: [...view.cost.rounds.values(), view.cost.total].map(costJson),
     own_accuracy: [...ownAccuracyByRound(view)].map(([round, accuracy]) => ({ round, accuracy })),
     waiting: view.has.labels ? view.users - view.labelled.size : 0,

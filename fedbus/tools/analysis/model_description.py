@@ -6,7 +6,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import AGREEMENT, LOSS, MEAN_ERROR, Measure
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
+from fedbus.agents.core.views.best import ScoredRound, measured_on
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -26,10 +26,12 @@ def describe_best(model: RunModel) -> str:
     """Return a phrase with the round and the score of ``model``, which must be the best one of its run."""
     assert model.best is not None
     name = "the base model, since no round is better" if model.round == 0 else f"the model of round {model.round}"
-    quality = criterion_text(model.best.criterion, model.best.score, is_named=True)
+    score = model.result or model.best.score
+    quality = criterion_text(model.best.criterion, score, is_named=True)
     if model.labeller and model.best.criterion == Criterion():
-        quality = _metric(model).named(model.best.score.value)
-    return f"{name}, {quality} on test {noun_for_examples(model.manifest.kind)}"
+        quality = _metric(model).named(score.value)
+    where = measured_on(noun_for_examples(model.manifest.kind), is_independent=model.result is not None)
+    return f"{name}, {quality} on {where}"
 
 
 def describe_result(model: RunModel) -> str:
@@ -109,24 +111,29 @@ def describe_predicting(spec: ModelFacts, *, has_table: bool) -> str:
 
 def score_in_words(model: RunModel) -> str:
     """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
-    if model.score is None:
+    score = model.result or model.score
+    if score is None:
         return ""
+    where = measured_on("examples", is_independent=model.result is not None)
     sites = first_of(model.scored_by, 10)
-    pooled = f"Scores that {sites} measured on their own test examples, pooled: {measures_text(model.score)}."
+    own = "test splits" if model.result is not None else "test examples"
+    pooled = f"Scores that {sites} measured on their own {own}, pooled: {measures_text(score)}."
     if model.uses_all_rows and model.round:
         pooled = f"{_REFITTED} {pooled}"
     # A fit has only its final result and no best round.
     if model.fitted:
-        return pooled if model.scored_by else f"Scores on test examples: {measures_text(model.score)}."
+        return pooled if model.scored_by else f"Scores on {where}: {measures_text(score)}."
     # If other sites scored the best round, they used other examples, and the two scores cannot be compared.
     if model.best is None or model.best.users != model.scored_by:
         return pooled if model.scored_by else ""
-    text = pooled if model.scored_by else _held_out_sentences(model.score, _metric(model))
+    text = pooled if model.scored_by else _held_out_sentences(score, _metric(model), where)
+    if model.best.criterion.needs_classes and model.best.criterion.value(score) is not None:
+        text += f" It has {criterion_text(model.best.criterion, score)}."
     if model.labeller:
         text += " Unless a person has labelled them, the training examples are model-labelled."
         text += f" So this model can repeat mistakes of {model.labeller}."
         text += f" {_about_unknown_things(model)}"
-    return f"{text} {_comparison_with_best(model, model.score, model.best)}".rstrip()
+    return f"{text} {_comparison_with_best(model, score, model.best)}".rstrip()
 
 
 def _about_unknown_things(model: RunModel) -> str:
@@ -147,9 +154,9 @@ def _metric(model: RunModel) -> Measure:
     return AGREEMENT if model.labeller and not model.true_classes else metric_of(model.manifest.kind)
 
 
-def _held_out_sentences(score: Score, metric: Measure) -> str:
+def _held_out_sentences(score: Score, metric: Measure, where: str) -> str:
     """Describe a score that the server has measured on its held-out examples."""
-    text = f"{metric.name[0].upper()}{metric.name[1:]} on test examples: {metric.text(score.value)}"
+    text = f"{metric.name[0].upper()}{metric.name[1:]} on {where}: {metric.text(score.value)}"
     if error := MEAN_ERROR.text(score.mean_absolute_error):
         text += f", mean absolute error {error} in the unit of the label"
     text += f", {LOSS.named(LOSS.of(score))}."
@@ -159,38 +166,22 @@ def _held_out_sentences(score: Score, metric: Measure) -> str:
 
 
 def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> str:
-    """Name the run's best model. If that is the exported one, say what to expect of it on new data.
-
-    ``score`` belongs to the exported model. Like ``best.score``, it is measured on all held-out examples.
-    """
+    """Name the run's best model, with its score on the same examples as ``score``, or say that this is it."""
     criterion = best.criterion
     name = criterion.metric(_metric(model)).name
-
-    def quality(of: Score) -> str:
-        # `criterion_text` names every criterion except the default `Criterion()`, which is the accuracy or R².
-        value = criterion_text(criterion, of)
-        return f"an {name} of {value}" if criterion == Criterion() else value
-
     if best.round != model.round:
-        sentences = []
-        if model.result is not None:
-            sentences.append(f"It has {quality(model.result)} on {REPORT_HALF}.")
+        of_best = best.score if model.result is None else best.reported
+        # `criterion_text` names every criterion except the default `Criterion()`, which is the accuracy or R².
+        value = criterion_text(criterion, of_best)
+        quality = f"an {name} of {value}" if criterion == Criterion() else value
         which = "the base model" if best.round == 0 else f"the one after {best.name}"
-        sentences.append(f"The best model of this run is {which}, with {quality(best.score)}.")
-        # On all examples, this model can beat the one that was best on one half. That needs an explanation.
-        seems_better = criterion.merit(score) > criterion.merit(best.score)
-        if seems_better:
-            sentences.append("It was selected on the validation split of these examples.")
-        return " ".join(sentences)
-    # With a stop rule, all views show the report half, even after one round.
-    if not model.has_choice and model.result is None:
+        sentence = f"The best model of this run is {which}, with {quality}."
+        seems_better = criterion.merit(score) > criterion.merit(of_best)
+        return f"{sentence} It was selected on the validation split." if seems_better else sentence
+    if model.result is not None:
+        return "This is the best model of its run. It was selected on other examples, the validation split."
+    if not model.has_choice or best.halves:
         return ""
-    if best.halves:
-        return (
-            "This is the best model of its run. It was selected on the validation split of these examples, and has "
-            f"{quality(best.reported)} on the test split. That estimates its {name} on new data, roughly if "
-            "the examples are few."
-        )
     return (
         f"This is the best model of its run. It was selected by its {name} on the same examples, so "
         f"expect a slightly {'lower' if criterion.is_more_better else 'higher'} {name} on new data."

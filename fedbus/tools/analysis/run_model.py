@@ -24,6 +24,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.result import is_chosen, result_of
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError
@@ -75,12 +76,12 @@ class RunModel:
         content: the stored model: its trained parameters, or the JSON of a fit.
         scaling: how the run's data were standardised, if they were.
         table: schema of the table with the run's data, if they came from one.
-        score: score of this model, if it was evaluated.
+        score: score of this model on all test examples, if it was evaluated.
         best: the run's best round, if any was evaluated.
         has_choice: whether the run has evaluated several trained models, among which it has selected the best.
         warning: a sentence for the operator if this model is clearly worse than the best one.
         privacy: sentences on the run's secure aggregation and noise, if it had any.
-        result: the score on the report half, if the run has a stop rule.
+        result: the score on the report half, if the other half has chosen the round. Texts then state this one.
         labeller: name of the model that labelled the users' examples, if one did.
         true_classes: whether ``score`` was measured against true classes, despite a labeller.
         scored_by: the sites that measured ``score`` on their own data. Empty if the server measured it.
@@ -183,6 +184,11 @@ async def fetched_model(
     labelling = started.config.labelling
     has = contents_of(started)
     scored = candidates.scores.get(number)
+    # Whoever takes an earlier round of an open run has chosen it by the scores too.
+    is_settled = candidates.has_ended or number != candidates.newest
+    has_stop_rule = started.config.has_stop_rule
+    chosen = is_chosen(candidates.scores.values(), has, has_ended=is_settled, has_stop_rule=has_stop_rule)
+    result = result_of(scored, None, has, is_chosen=chosen) if scored else None
     content = await bus.objects.get(model)
     fitted = None
     # Only a fit has coefficients, and they describe its last model.
@@ -207,7 +213,7 @@ async def fetched_model(
             scaling=dataset.scaling,
             table=dataset.table,
             score=scored.score if scored else None,
-            result=scored.reported if scored and scored.halves and started.config.has_stop_rule else None,
+            result=result.score if result and result.is_independent else None,
             best=candidates.best,
             has_choice=len(candidates.scores.keys() - {0}) > 1,
             warning=candidates.warning(number),

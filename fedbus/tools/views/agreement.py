@@ -14,14 +14,15 @@ from typing import Literal
 from pydantic import Field
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
+from fedbus.agents.core.views.best import rounds_in
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.schemas.values import Frozen
 from fedbus.tools.views.run import RunView
 
 Group = Literal["own", "held_out", "seen", "unseen"]
 """The users' own photos, and the held-out ones. If the run knows which things these show, ``held_out`` is divided into
-new photos of things that the users have ``seen``, and photos of ``unseen`` things. With true classes, the whole
-stays beside its parts, because the labeller is measured on the whole."""
+new photos of things that the users have ``seen``, and photos of ``unseen`` things. ``held_out`` has only the report
+half if the other has chosen the round. It then stays beside the two parts, as it does with true classes."""
 
 
 class GroupAgreement(Frozen):
@@ -53,31 +54,38 @@ def agreement_of(view: RunView) -> Agreement | None:
         # The users of the next round have measured this model.
         images = view.rounds[number + 1].compared_examples
         groups["own"] = GroupAgreement(images=images, base=own[0], trained=own[number])
-    groups |= _held_out_groups(view.evaluations[number])
-    if "seen" in groups and not view.has.true_classes:
-        del groups["held_out"]
+    evaluated = view.evaluations[number]
+    # The parts cover all photos, so they cannot replace a result on the report half.
+    if evaluated.unseen is None or view.has.true_classes or result.is_independent:
+        groups["held_out"] = held_out_agreement(evaluated, is_independent=result.is_independent)
+    groups |= _held_out_parts(evaluated)
     return Agreement(round=number, groups=groups)
 
 
 def reports_agreement(started: RunStarted) -> bool:
     """Return whether the run's result is compared with a labeller on groups of photos."""
     has = contents_of(started)
-    # A run with a stop rule has its result on one half of the held-out photos.
     return has.labeller and has.images and not started.config.has_stop_rule
 
 
-def _held_out_groups(evaluated: ModelEvaluated) -> dict[Group, GroupAgreement]:
+def held_out_agreement(evaluated: ModelEvaluated, *, is_independent: bool) -> GroupAgreement:
+    """Return the accuracies of an evaluation on all its examples, or only on the report half."""
+    base, trained = (scored.on_report_half() if is_independent else scored for scored in rounds_in(evaluated))
+    return GroupAgreement(
+        images=trained.examples, base=base.score.accuracy or 0.0, trained=trained.score.accuracy or 0.0
+    )
+
+
+def _held_out_parts(evaluated: ModelEvaluated) -> dict[Group, GroupAgreement]:
     base = evaluated.base.accuracy or 0.0
     trained = evaluated.updated.accuracy or 0.0
     total = evaluated.images
     unseen = evaluated.unseen
-    whole = GroupAgreement(images=total, base=base, trained=trained)
     if unseen is None:
-        return {"held_out": whole}
+        return {}
     base_on_seen = round(base * total) - unseen.base
     trained_on_seen = round(trained * total) - unseen.updated
     return {
-        "held_out": whole,
         "seen": _of_counts(total - unseen.images, base_on_seen, trained_on_seen),
         "unseen": _of_counts(unseen.images, unseen.base, unseen.updated),
     }

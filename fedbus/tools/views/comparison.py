@@ -17,6 +17,7 @@ from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.chance import Verdict, shown_change, verdict_on
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.schemas.values import Frozen
+from fedbus.tools.views.agreement import held_out_agreement
 from fedbus.tools.views.run import RunView
 
 WEAK_ACCURACY = 0.8
@@ -40,7 +41,7 @@ class Baseline(Frozen):
 
 
 class Comparison(Frozen):
-    """The accuracy of a trained model on all held-out photos, beside the results that need no training."""
+    """The accuracy of a trained model, beside the results that need no training, which cover all test photos."""
 
     images: int
     trained: float
@@ -97,11 +98,17 @@ def comparison_of(view: RunView) -> Comparison | None:
     result = view.result
     if view.started is None or view.finished is None or result is None:
         return None
-    return compare_model(view.started, view.evaluations.get(result.round), baseline_of(view))
+    return compare_model(
+        view.started, view.evaluations.get(result.round), baseline_of(view), is_independent=result.is_independent
+    )
 
 
 def compare_model(
-    started: RunStarted, evaluation: ModelEvaluated | None, baseline: Baseline | None = None
+    started: RunStarted,
+    evaluation: ModelEvaluated | None,
+    baseline: Baseline | None = None,
+    *,
+    is_independent: bool = False,
 ) -> Comparison | None:
     """Return the comparison for an evaluated model, or None unless a labeller has taught it classes."""
     has = contents_of(started)
@@ -109,10 +116,11 @@ def compare_model(
         return None
     # An own evaluator may use other photos than those on which the labeller was measured.
     labeller = None if evaluation.evaluator else started.labeller_score
+    held_out = held_out_agreement(evaluation, is_independent=is_independent)
     return Comparison.of(
-        evaluation.images,
-        evaluation.updated.accuracy or 0.0,
-        base=None if has.untrained_base else evaluation.base.accuracy or 0.0,
+        held_out.images,
+        held_out.trained,
+        base=None if has.untrained_base else held_out.base,
         baseline=baseline.accuracy if baseline else None,
         labeller=labeller.accuracy if labeller else None,
     )

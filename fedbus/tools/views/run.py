@@ -39,7 +39,7 @@ from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_rounds, name_of, rounds_in
-from fedbus.agents.core.views.result import RunResult, result_model, result_of, result_round
+from fedbus.agents.core.views.result import RunResult, is_chosen, result_model, result_of, result_round
 from fedbus.agents.core.views.status import RunPhase
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -265,7 +265,9 @@ class RunView(RunPhase):
         model = result_model(scored.values(), has_ended=self.finished is not None, shared=shared)
         if model is None or self.started is None or self.has.only_guesses(model.round):
             return None
-        return result_of(model, scored.get(0), self.has, has_stop_rule=self.started.config.has_stop_rule)
+        has_stop_rule = self.started.config.has_stop_rule
+        chosen = is_chosen(scored.values(), self.has, has_ended=self.finished is not None, has_stop_rule=has_stop_rule)
+        return result_of(model, scored.get(0), self.has, is_chosen=chosen)
 
     @property
     def newest_model_round(self) -> int:

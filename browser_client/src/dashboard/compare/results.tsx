@@ -76,7 +76,7 @@ function* costRows(views: readonly RunView[]): Generator<ComparedRow> {
 
 const emphasised = (text: string): ComponentChildren => (text === NONE ? text : <b class="main-result">{text}</b>);
 
-/** Return whether half of the held-out examples decide on stopping, so that only the other half gives the result. */
+/** Return whether half of the held-out examples choose the round, so that only the other half gives the result. */
 const isMeasuredOnHalf = (view: RunView): boolean => keptRounds(view).some((scored) => isIndependent(view, scored));
 
 const examplesText = (view: RunView): string => (isMeasuredOnHalf(view) ? 'the test split' : 'all test examples');

@@ -160,6 +160,12 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const sites = meanOfSites(evidence, criterion);
   if (sites === null) return [reading(evidence, pooled, baselines)];
   const alone = { name: 'the local-only baseline', value: sites.alone };
+  if (isIndependent(view, shown)) {
+    // A site scores both halves of its examples, so its scores cannot be compared with a result on the report half.
+    const label = `${metric.name} on all test examples, averaged over ${quantity(sites.count, 'sites')}`;
+    const mean = { metric, value: sites.together, examples: examplesBehind(evidence, criterion), label };
+    return [reading(evidence, pooled, baselines), reading(evidence, mean, [alone])];
+  }
   // One reading is enough if the sites' mean and the pooled value look the same after rounding.
   if (metric.text(sites.together) === metric.text(value)) return [reading(evidence, pooled, [alone, ...baselines])];
   // A pooled AUC or R² is not the mean of those of the sites, so only two means can be compared.
@@ -178,8 +184,6 @@ function meanOfSites(
   { view, shown }: Evidence,
   criterion: string,
 ): Record<'together' | 'alone' | 'count', number> | null {
-  // A site scores both halves of its examples, so its scores cannot be compared with a result on the report half.
-  if (isIndependent(view, shown)) return null;
   const sites = [...view.real_users.values()].flatMap((site) => {
     const evaluation = site.evaluations.get(shown.round);
     const together = valueIn(evaluation?.score, criterion, view.best_by);
@@ -242,11 +246,11 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   const best = view.finished_at === null ? bestRound(view) : null;
   if (best === null || best.round === shown.round || !hasBestRound(view.has)) return [];
   if (onlyGuesses(view.has, best.round)) return [];
-  const value = valueIn(resultOf(view, best), view.best_by, view.best_by);
+  const value = valueIn(best.halves?.report ?? best.score, view.best_by, view.best_by);
   const metric = metricIn(view, view.best_by);
   // One half of the examples has selected the round, so another round can look better on all examples or on the report
   // half. The label then avoids the word "best".
-  const mayLookWorse = isOutdone(view, best) || isIndependent(view, best);
+  const mayLookWorse = isOutdone(view, best) || best.halves !== null;
   const label = `${metric.name} of the ${mayLookWorse ? 'chosen' : 'best'} model: ${roundName(best.round)}`;
   return value === null ? [] : [reading({ ...evidence, shown: best }, { metric, value, examples: 0, label }, [])];
 }

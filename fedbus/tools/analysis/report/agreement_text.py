@@ -103,7 +103,10 @@ def _true_rows(report: RunReport, agreement: Agreement) -> list[tuple[str, float
 def _true_accuracies(report: RunReport, agreement: Agreement) -> list[str]:
     rows = _true_rows(report, agreement)
     width = max(len(title) for title, _, _ in rows)
-    return [f"  {title:<{width}}  {ACCURACY.text(accuracy):>6}{remark}" for title, accuracy, remark in rows]
+    lines = [f"  {title:<{width}}  {ACCURACY.text(accuracy):>6}{remark}" for title, accuracy, remark in rows]
+    if report.result and report.result.is_independent:
+        lines.append("  Both models are measured on the test split, and all else on all test photos.")
+    return lines
 
 
 def _further_groups(agreement: Agreement) -> dict[str, GroupAgreement]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
+from fedbus.agents.core.views.best import measured_on, name_of
 from fedbus.agents.core.views.chance import verdict_on
 from fedbus.agents.core.views.metric import means_text, measures_text, metric_of
 from fedbus.data.wording import number_of
@@ -121,7 +121,6 @@ def means_in_words(report: RunReport) -> str:
     # Events of earlier versions lack the means, which the report has added to its rounds.
     row = next((row for row in report.rounds if row.round == result.round), result.score)
     means = means_text(result.score if result.is_independent else row)
-    # "That half" refers to the ``result_line``.
     where = " on the test split" if result.is_independent else ""
     return f"mean over the classes{where}: {means}" if means else ""
 
@@ -159,10 +158,7 @@ def privacy_in_words(report: RunReport) -> list[str]:
 
 
 def best_in_words(report: RunReport) -> str:
-    """Return a text such as "best: round 7, 78.1% on held-out images", or "" without scores.
-
-    A run that can stop early gets its value on the report half.
-    """
+    """Return a text such as "best: round 7, 78.1% on the test split", or "" without scores."""
     criterion = Criterion.parse(report.best_by)
     best = report.best
     values = report.values_by_round(criterion)
@@ -170,12 +166,11 @@ def best_in_words(report: RunReport) -> str:
         return _how_to_choose_best(report)
     if best is None or not report.compared or best.round not in values:
         return ""
-    # If the run can stop early, ``best`` has the scores on that half, whereas ``values`` covers all held-out examples.
-    reported = criterion.value(best)
-    if report.final.is_independent and reported is not None:
-        return f"best: {name_of(best.round)}, {_value_text(report, reported)} on {REPORT_HALF}"
-    quality = f"{_value_text(report, values[best.round])} on test {noun_for_examples(report.kind)}"
-    line = f"best: {name_of(best.round)}, {quality}{choice_note(best.round, report.merits)}"
+    # ``best`` has the scores on the report half, whereas ``values`` covers all held-out examples.
+    reported = criterion.value(best) if best.is_independent else None
+    where = measured_on(noun_for_examples(report.kind), is_independent=reported is not None)
+    value = values[best.round] if reported is None else reported
+    line = f"best: {name_of(best.round)}, {_value_text(report, value)} on {where}"
     return f"{line}; {_SAME_SITES}" if _has_several_scorers(report) else line
 
 

@@ -6,7 +6,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.best import ScoredRound, choice_note
+from fedbus.agents.core.views.best import ScoredRound, measured_on
 from fedbus.agents.core.views.metric import criterion_text, further_criterion
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.data.wording import first_of, number_of
@@ -32,12 +32,8 @@ def result_text(view: RunView) -> str:
 
 def best_text(view: RunView, best: ScoredRound) -> str:
     """Return the value of the run's criterion for its best round, and on what it was measured."""
-    if view.independent_result:
-        # The run has a stop rule. "That half" refers to the result, which the displays show before this text.
-        return f"{criterion_text(best.criterion, best.reported)} on the test split"
-    # The note explains why another round may score higher on all examples than the selected one.
-    note = choice_note(best.round, view.merits)
-    return f"{criterion_text(best.criterion, best.score)} on test {noun_of(view)}{note}"
+    where = measured_on(noun_of(view), is_independent=best.halves is not None)
+    return f"{criterion_text(best.criterion, best.reported)} on {where}"
 
 
 def further_of(view: RunView, score: Score) -> Criterion | None:

@@ -40,7 +40,7 @@ async def test_every_format_has_the_classes_and_the_preprocessing_of_images(tmp_
     assert np.mean(predicted == [entry.label for entry in held_out.manifest.entries]) == accuracy
 
     reported = events_of(run, ModelEvaluated)[-1].updated_halves.report.of_class
-    assert f"It has recall of bag {reported:.1%} on the test split" in (tmp_path / "raw" / "README.md").read_text()
+    assert f"It has recall of bag {reported:.1%}." in (tmp_path / "raw" / "README.md").read_text()
 
     check_model_outputs(tmp_path / "onnx")
     (tmp_path / "model_info.json").write_text('{"mine": 1}')

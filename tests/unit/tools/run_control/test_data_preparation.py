@@ -59,9 +59,9 @@ def test_an_archive_gives_the_same_data_as_its_content(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
         archive.write(tmp_path / "plain.csv", "export/plain.csv")
         archive.writestr("__MACOSX/export/._plain.csv", b"\0\1")
-    prepare(SECOND, tmp_path / "second")
     with zipfile.ZipFile(tmp_path / "b.zip", "w") as archive:
-        archive.write(tmp_path / "second.csv", "second.csv")
+        header, row, *_ = (tmp_path / "plain.csv").read_text().splitlines()
+        archive.writestr("other.csv", f"{header}\n9{row}\n8{row}\n")
     packed = prepare(tmp_path / "a.zip", tmp_path / "packed", held_out=tmp_path / "b.zip")
     assert packed.manifests[0].name == "a.zip"
     assert [manifest.table for manifest in packed.manifests] == [plain.manifests[0].table] * 2

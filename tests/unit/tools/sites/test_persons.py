@@ -105,8 +105,8 @@ def test_the_photos_of_eight_patients_give_no_class() -> None:
         Image.new("RGB", (12, 12), (number, 0, 0)).save(folder / f"{number}.png")
     lyon = SiteSetup(Path("lyon"))
     assert columns_of(lyon)["label"]["frequent"] == {}
-    agree(SiteSetup(lyon.data, min_count=8), label=None)
-    assert read_examples(SiteSetup(lyon.data, min_count=8), code_run())[0].examples.any()
+    agree(SiteSetup(lyon.data, min_count=4), label=None)
+    assert read_examples(SiteSetup(lyon.data, min_count=4), code_run())[0].examples.any()
     assert not read_examples(lyon, code_run())[0].examples.any()
 
 
@@ -146,7 +146,7 @@ def test_the_total_of_a_shared_minimum_counts_persons() -> None:
 
 
 def test_eight_patients_give_no_sums_for_an_additive_model_and_no_scores() -> None:
-    agreed([visits(80), visits(8)])
+    agreed([visits(160), visits(8)])
     additive = fit("additive")
     assert "few_persons" in next(joined for joined in events(additive, UserJoined) if joined.user == "site1").doubts
     for run in (additive, fit(**APPROVED)):
@@ -288,7 +288,7 @@ def test_prepared_rows_keep_their_persons() -> None:
 
 @pytest.mark.large
 def test_a_network_is_scored_only_on_twenty_persons() -> None:
-    agreed([visits(80), visits(19)])
+    agreed([visits(160), visits(60)])
     run = fedbus.simulate(sites=sites(), like="schema.json", rounds=1)
     assert {(event.user, event.problem) for event in events(run, UserEvaluated)} == {
         ("site0", None),

@@ -104,11 +104,12 @@ def loss_ratio(learner: GraphLearner, base: np.ndarray, task: LocalTask) -> floa
 
 
 def test_a_site_checks_its_own_rows_and_can_follow_the_advice(caplog: pytest.LogCaptureFixture) -> None:
-    lyon = site("lyon", patients().assign(patient=np.arange(200) // 4))
+    rows = patients().assign(patient=np.arange(200) // 4)
+    lyon = site("lyon", rows.drop(index=rows.index[::4]), held_out=site("test", rows[::4]).data)
     agree(lyon, site("oslo", patients(1)))
     read_examples(lyon, run := code_run())
     leak, persons, repeated = (record.message for record in caplog.records if record.levelno == logging.WARNING)
-    assert repeated.startswith("200 rows have only 50 different values in patient")
+    assert repeated.startswith("150 rows have only 50 different values in patient")
     assert re.match(r"age alone explains .* schema\.json", leak)
     assert "share their patient" in run.own_findings.read_text()
     options, command = re.search(r"with (--.*) in `fedbus data (.*)`", persons).groups()

@@ -243,7 +243,7 @@ def test_a_stored_split_by_rows_stays_as_it_is() -> None:
 def test_copies_with_other_remarks_stay_together() -> None:
     agree(site("lyon", patients()))
     copies = pd.concat([patients().assign(notes=[f"{note} {copy}" for note in NOTES]) for copy in "abc"])
-    training, *halves = sides(lyon := site("lyon", copies))
+    training, *halves = sides(site("lyon", copies))
     assert len(training) + len(set.union(*halves)) == 200
     assert 140 < len(training) < 180
 

@@ -8,7 +8,9 @@ import pytest
 
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.results import Halves, Score
-from fedbus.agents.core.views.best import ScoredRound, best_json, best_round, choice_note, is_clearly_worse
+from fedbus.agents.core.views.best import ScoredRound, best_json, best_round, is_clearly_worse
+from fedbus.agents.core.views.contents import RunContents
+from fedbus.agents.core.views.result import is_chosen, result_of
 from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, Stream, config, run_started
 from tests.vectors.view_case import evaluated
@@ -43,9 +45,15 @@ def test_the_round_is_selected_on_one_half_and_reported_on_the_other() -> None:
     assert (best.round, best.reported.accuracy) == (1, 0.6)
 
 
-def test_a_note_explains_why_another_round_has_a_higher_accuracy_than_the_best_one() -> None:
-    assert choice_note(1, {0: 0.5, 1: 0.7, 2: 0.71}) == ", chosen on their validation split"
-    assert choice_note(1, {0: 0.5, 1: 0.7, 2: 0.7}) == ""
+def test_the_headline_has_only_the_half_that_has_not_chosen_the_round() -> None:
+    scores = [on_halves(*scored)._replace(examples=61) for scored in [(0, 0.5, 0.4), (1, 0.8, 0.6), (2, 0.7, 0.8)]]
+    has = RunContents()
+    assert is_chosen(scores, has, has_ended=True, has_stop_rule=False)
+    assert not is_chosen(scores, has, has_ended=False, has_stop_rule=False)
+    assert not is_chosen(scores[:2], has, has_ended=True, has_stop_rule=False)
+    result = result_of(scores[1], scores[0], has, is_chosen=True)
+    assert (result.score.accuracy, result.base.accuracy, result.examples) == (0.6, 0.4, 31)
+    assert result.headline(scores[1].criterion, "rows") == "round 1, accuracy 60.0% on the test split"
 
 
 def test_all_examples_decide_if_a_round_lacks_the_scores_on_the_halves() -> None:

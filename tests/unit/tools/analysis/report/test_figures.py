@@ -9,6 +9,7 @@ from fedbus.agents.core.learning.scores import halves_of, scores
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.tools.analysis.model_comparison import compare
 from fedbus.tools.analysis.report import (
@@ -101,7 +102,9 @@ def test_views_lists_and_reports_agree_on_the_best_round(recorded_run, best_by, 
     report = build_report(view, None)
     assert (view.best.round, report.best.round, report.best_by) == (number, number, best_by)
     assert listed.result == view.result
-    assert any(line.startswith(f"result: round {number}") and value in line for line in results_in_words(report))
+    assert report.result.score.measures() == report.best.measures()
+    figure = criterion_text(view.criterion, view.best.halves.report)
+    assert any(line.startswith(f"result: round {number}") and figure in line for line in results_in_words(report))
     assert f"best {value.split()[-1]}" in printed(summary_table(report))
     assert f"best {value.split()[-1]}" in printed(RunPicture(view, view.last_at, 40))
 

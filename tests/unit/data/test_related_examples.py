@@ -1,0 +1,101 @@
+"""The test set shares no person and no copy with the training, and a run uses all training examples."""
+
+from __future__ import annotations
+
+import numpy as np
+import pandas as pd
+import pytest
+from PIL import Image
+
+import fedbus
+from fedbus.data.errors import PreparationError
+from fedbus.data.example_groups import Related, groups_of
+from fedbus.data.preparing.options import Preparation
+from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.tools.starting.request import ARGUMENTS, RUN_FILE, RunRequest
+
+
+@pytest.fixture
+def divide(tmp_path):
+    def prepare(rows, held_out=0.2, **options):
+        """Return the rows of each side."""
+        sources = [rows, held_out if isinstance(held_out, pd.DataFrame) else rows]
+        for name, source in zip("ab", sources, strict=True):
+            source.to_csv(tmp_path / f"{name}.csv", index=False)
+        held_out = held_out if isinstance(held_out, float) else tmp_path / "b.csv"
+        prepared = prepare_data(Preparation(tmp_path / "a.csv", tmp_path / "out", held_out=held_out, **options))
+        lines = ([int(entry.id.split()[-1]) for entry in manifest.entries] for manifest in prepared.manifests)
+        return [source.iloc[np.array(numbers) - 2] for source, numbers in zip(sources, lines, strict=True)]
+
+    return prepare
+
+
+def patients(count=80):
+    random = np.random.default_rng(0)
+    rows = pd.DataFrame(random.normal(size=(count, 4)).round(3), columns=[*"abcd"])
+    return rows.assign(label=random.integers(0, 2, count))
+
+
+def visits():
+    rows = patients().rename_axis("patient_id").reset_index().iloc[np.arange(960) // 12]
+    return rows.assign(a=rows.a + np.arange(960) / 10_000)
+
+
+def test_a_patient_is_on_one_side(divide):
+    training, held_out = divide(visits())
+    assert (training.patient_id.nunique(), held_out.patient_id.nunique()) == (64, 16)
+    assert len(training) + len(held_out) == 960
+
+
+@pytest.mark.parametrize("steps", [1_000, 3], ids=["fractions", "whole numbers"])
+def test_copies_are_on_one_side(divide, steps):
+    rows = (patients() * steps).round().iloc[np.arange(960) % 80]
+    training, held_out = divide(rows)
+    assert training.merge(held_out).empty
+    assert len(held_out) == pytest.approx(192, abs=24)
+
+
+def test_rows_that_are_equal_by_chance_are_divided(divide):
+    random = np.random.default_rng(0)
+    levels = {"sex": [*"fm"], "deck": [*"ABCD"], "port": [*"XYZ"], "label": [0, 1]}
+    training, held_out = divide(pd.DataFrame({name: random.choice(values, 2_000) for name, values in levels.items()}))
+    assert (len(training), len(held_out), len(held_out.drop_duplicates())) == (1_600, 400, 48)
+
+
+def test_a_label_that_names_the_person_has_each_on_both_sides(divide):
+    training, held_out = divide(visits().drop(columns="label"), label="patient_id", predict="classes")
+    assert training.patient_id.nunique() == held_out.patient_id.nunique() == 80
+
+
+def test_a_second_table_loses_the_rows_and_the_persons_of_the_first(divide):
+    assert [*divide(patients()[:60], patients()[50:])[1].index.sort_values()] == [*range(60, 80)]
+    first, later = visits()[::2], visits()[1::2]
+    assert {*divide(first[first.patient_id < 70], later)[1].patient_id} == {*range(70, 80)}
+    with pytest.raises(PreparationError, match="all test examples share their patient_id"):
+        divide(first, later)
+    assert len(divide(first, later, split="within-users")[1]) == 480
+
+
+def test_equal_photos_are_on_one_side(tmp_path):
+    for number in range(60):
+        pixels = np.random.default_rng(number % 20).integers(0, 256, (8, 8, 3), np.uint8)
+        (folder := tmp_path / "photos" / "ab"[number % 2]).mkdir(parents=True, exist_ok=True)
+        Image.fromarray(pixels).save(folder / f"{number}.png")
+    datasets = prepare_data(Preparation(tmp_path / "photos", tmp_path / "out", held_out=0.2)).datasets
+    assert [len({image.tobytes() for image in dataset.images}) for dataset in datasets] == [16, 4]
+    assert [*map(len, datasets)] == [48, 12]
+
+
+def test_copies_join_persons_unless_that_chains_them_all():
+    persons = groups_of(np.arange(100) // 2)
+    assert Related(groups_of([0, 1, 1, *range(3, 100)]), persons).groups[:6].tolist() == [0, 0, 0, 0, 4, 4]
+    assert np.array_equal(Related(groups_of((np.arange(100) + 1) // 2), persons).groups, persons)
+
+
+@pytest.mark.parametrize("conventions", [ARGUMENTS, RUN_FILE], ids=["arguments", "run file"])
+def test_a_fit_gets_all_training_rows(conventions, tmp_path):
+    data = fedbus.prepare(patients(2_555), tmp_path / "data")
+    settings = {"sources": {"data": str(data.folder / "users"), "model": "linear"}}
+    config = RunPreparer().prepare(RunRequest.from_settings(settings, conventions)).config
+    assert (data.summary.examples, config.users, config.images_per_user) == (2_044, 100, 21)
