@@ -11,14 +11,12 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from fedbus.agents.core.client_protocol.messages import MAX_FRAME_BYTES
-from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.connection_limits import ConnectionLimits
 from fedbus.agents.gateway.transport.uvicorn_protocols import limited_protocols
 from fedbus.agents.gateway.web import Routing, application
 from fedbus.agents.runtime.gateway_file import gateway_file
-from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -78,9 +76,6 @@ async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing)
             if settings.url_file is not None:
                 await asyncio.to_thread(write_atomically, settings.url_file, f"{listener.url}\n".encode())
             log.info("listening on %s", listener.url)
-            if not is_loopback(settings.host):
-                # Other machines can connect, so remind the operator that one client can ruin a run without clipping.
-                log.info("%s", UNCLIPPED)
             try:
                 yield listener.url
             finally:

@@ -36,8 +36,8 @@ def rejects_outliers(config: RunConfig) -> bool:
     """
     if not _has_similar_updates(config) or config.sends_sums or is_defended(config):
         return False
-    # An experiment can switch off ``outlier_factor``, to measure an attack without any defence.
-    return config.attack is None or bool(config.outlier_factor)
+    # An experiment in which many users attack measures the defence that its operator chose.
+    return config.attack is None
 
 
 def default_outlier_factor(config: RunConfig) -> float | None:

@@ -14,13 +14,14 @@ from __future__ import annotations
 
 import heapq
 import math
+import statistics
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from fedbus.agents.core.learning.limits import OUTLIER_NORM
 
-OUTLIER_FACTOR = 2.5
+OUTLIER_FACTOR = 2.0
 """Default multiple of the usual norm above which an update is left out.
 
 On images and tables, also with unequal and non-IID users, no honest update of a first round reached 1.7.
@@ -36,10 +37,11 @@ _MANY_UPDATES = 200
 
 
 class UpdateSize(NamedTuple):
-    """The L2 norm of an update, and the examples that it stems from."""
+    """The L2 norm of an update, the examples that it stems from, and its weight in the mean."""
 
     norm: float
     examples: int
+    weight: int
 
 
 @dataclass(frozen=True)
@@ -63,9 +65,18 @@ class OutlierRule:
     def outliers(self, updates: Mapping[str, UpdateSize], rate: float) -> list[str]:
         """Return the users whose updates are left out of a round with this learning rate."""
         limit = self._limit(updates.values(), rate)
+        large = {user: update for user, update in updates.items() if update.norm > limit}
+        if not large:
+            return []
         usual_examples = max(1, _usual([update.examples for update in updates.values()]))
-        # A user with more examples takes more steps, so their limit is higher in proportion.
-        return [user for user, (norm, examples) in updates.items() if norm > limit * max(1, examples / usual_examples)]
+        median_weight = statistics.median_low(update.weight for update in updates.values())
+        outliers = []
+        for user, update in large.items():
+            # A large user takes more steps. The gradient of a small one is noisier, and moves the mean less.
+            allowance = max(1, update.examples / usual_examples, median_weight / max(1, update.weight))
+            if update.norm > limit * allowance:
+                outliers.append(user)
+        return outliers
 
     def earlier_after(self, updates: Collection[UpdateSize], rate: float) -> float:
         """Return ``earlier`` for the next round. It has two digits, so that it reveals no update's norm."""

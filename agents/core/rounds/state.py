@@ -409,9 +409,10 @@ class RoundState:
         """Return the size of each user's update, as if it was trained with this round's learning rate."""
         sizes = {}
         for user, norm in norms.items():
-            update = self.counted[user].update
+            pending = self.counted[user]
+            update = pending.update
             examples = update.metrics.trained_images if rule.counts_trained else update.metrics.examples
-            sizes[user] = UpdateSize(norm * rule.decay ** (self.round - update.round), examples)
+            sizes[user] = UpdateSize(norm * rule.decay ** (self.round - update.round), examples, pending.weight)
         return sizes
 
     def _fail(self, counted: int, *, needed: int | None = None, is_late: bool = False) -> RoundFailed:

@@ -247,8 +247,9 @@ async def test_the_operator_creates_lists_and_revokes_tokens_and_the_secret_is_n
 @pytest.mark.parametrize(
     ("settings", "is_told"),
     [
-        (None, True),
+        (None, False),
         ({}, True),
+        ({"outlier_factor": 2}, False),
         ({"clip_to_median": 1.5, "strategy": "fednova"}, True),
         ({"clip_to_median": 1.5}, False),
         ({"strategy": "median"}, False),

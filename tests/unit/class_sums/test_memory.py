@@ -133,6 +133,9 @@ def test_with_trusted_examples_a_visitor_weighs_as_four_answers_at_most():
         {"by_class": np.ones(SHAPE)},
         {"length": 0.0},
         {"gram": 4 * np.eye(SHAPE.features)},
+        {"gram": np.eye(SHAPE.features)},
+        {"gram": np.zeros((SHAPE.features, SHAPE.features))},
+        {"gram": -ClassSums.of(MEANS, [0, 1, 2], 3, with_gram=True).gram},
     ],
 )
 def test_sums_that_no_examples_can_have_are_refused(change):

@@ -33,8 +33,6 @@ SCAFFOLD = "scaffold"
 """Name of the strategy that gives clients a control variate."""
 MAX_PARAMS = 64
 """Most values that a run passes to own code."""
-UNCLIPPED = "Every client can ruin the model of a run, unless the run has --clip-to-median 1.5 or a robust strategy."
-"""The warning that commands print when they open the gateway to other people's clients."""
 CriterionText = Annotated[str, AfterValidator(lambda text: str(Criterion.parse(text)))]
 _NEVER = {0: None, "0": None}
 """How users switch off a setting that is a number."""
@@ -267,7 +265,7 @@ class RunConfig(Frozen):
         None,
         "A round leaves out updates whose L2 norm exceeds this multiple of its usual norm. 0: never.",
         ge=0,
-        default_text="2.5, in rounds of at least 5 updates, or 10 at sites and with own code",
+        default_text="2, in rounds of at least 5 updates, or 10 at sites and with own code",
         group="Aggregation",
         why_no_option="`max_update_norm` and `clip_to_median` replace this limit",
     )

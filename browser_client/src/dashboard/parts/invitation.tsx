@@ -42,10 +42,7 @@ export function Invitation(): JSX.Element {
             For up to {created.clients} devices, valid for {created.hours} hours.{' '}
             <a href={created.url}>Open the link</a>
           </p>
-          <p class="caution">
-            Share it only with people you trust: one device can ruin a model. For strangers, start runs with “Clip to
-            median” at 1.5, or with a robust strategy.
-          </p>
+          <p class="caution">Share it only with people you trust: hostile devices can harm a model.</p>
         </>
       )}
       <Problem>{problem}</Problem>

@@ -15,7 +15,6 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller.cache import adopt_store
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -27,7 +26,6 @@ from fedbus.agents.runtime.connection import (
     shared_connection,
 )
 from fedbus.agents.runtime.location import SEEN_BY_EDGES
-from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, REPLICAS
@@ -172,7 +170,7 @@ def up(
         aggregators=aggregators,
         agents=agents,
     )
-    asyncio.run(until_interrupted(_up(system, mix, threads, reload, host)))
+    asyncio.run(until_interrupted(_up(system, mix, threads, reload)))
 
 
 def _agents_without(left_out: Collection[str], aggregators: int) -> list[str]:
@@ -184,9 +182,7 @@ def _agents_without(left_out: Collection[str], aggregators: int) -> list[str]:
     return [name for name in AGENTS if name not in left_out]
 
 
-async def _up(
-    running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None, reload: bool, host: str
-) -> None:
+async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None, reload: bool) -> None:
     """Start broker, agents and clients, print how to use them, and report their problems until cancelled."""
     async with running as system:
         system.connection.write(system.store)
@@ -194,9 +190,6 @@ async def _up(
         _warn_of_other_login(system.connection, system.store)
         async with Bus.connect(system.connection.settings(), name="up") as bus:
             await warn_of_restore(bus)
-        if not is_loopback(host):
-            # Other machines can join, so warn that a single client can ruin a model whose updates are not clipped.
-            console.print(UNCLIPPED, soft_wrap=True)
         console.print(
             f"Start a run in another terminal: {_start_command(system.store)}    Stop with Ctrl-C.", soft_wrap=True
         )

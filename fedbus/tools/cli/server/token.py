@@ -11,7 +11,6 @@ from urllib.parse import urlsplit
 import typer
 
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.run_config import UNCLIPPED
 from fedbus.agents.gateway.origins import page_origin
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.agents.runtime.errors import WrongUsageError
@@ -211,7 +210,7 @@ def _check_run(started: RunStarted, *, is_pooled: bool) -> None:
 def _explain(token: str, record: TokenRecord, first_of_run: object) -> None:
     """Print how to use a new token, and its risks. ``first_of_run`` is the first event of its run, or None."""
     # Imported here, because they need numpy, which loads slowly.
-    from fedbus.agents.core.rounds.defences import is_defended
+    from fedbus.agents.core.rounds.defences import is_defended, outlier_rule
     from fedbus.agents.core.views.contents import contents_of
 
     run = record.run
@@ -225,9 +224,8 @@ def _explain(token: str, record: TokenRecord, first_of_run: object) -> None:
         visible = "events" if started and contents_of(started).places else "examples"
         for line in _how_to_use(token, record, visible):
             errors.print(line, soft_wrap=True)
-    # Warn unless the run is known to limit each client's influence. A public website's run has to have a defence.
-    if record.role == "train" and not record.origins and not (started and is_defended(started.config)):
-        errors.print(UNCLIPPED, soft_wrap=True)
+    if record.role == "train" and started and not (is_defended(started.config) or outlier_rule(started.config)):
+        errors.print(f"One client can ruin the model of {run}, which has no limit for its updates.", soft_wrap=True)
     if run is not None and first_of_run is None:
         errors.print(
             f"There is no run {run} yet. Its clients wait until `fedbus run start --name {run}`.", soft_wrap=True

@@ -11,7 +11,8 @@ import pytest
 
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import default_decay
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.users import measure_users
@@ -101,6 +102,21 @@ def test_a_fork_can_have_other_settings(run: SimulatedBus, tmp_path: Path) -> No
     assert fork.started.forked_from.server_state is None
     assert all(user.state is None for user in dataset.users)
     assert len(models(fork)) == 2
+
+
+@pytest.mark.parametrize(("rounds", "of_all"), [(1, 3), (48, 50)])
+def test_a_longer_fork_has_the_decay_of_all_its_rounds(run: SimulatedBus, rounds: int, of_all: int) -> None:
+    fork = asyncio.run(fork_of(run.bus, run.started, 2, {"rounds": rounds}))
+    assert fork.config.training.learning_rate_decay == default_decay(of_all)
+
+
+def test_a_fork_and_a_successor_remember_the_usual_norm(tmp_path: Path) -> None:
+    run = original(users=6, rounds=2, training={"select": "all"})
+    first, second = (stored.event.data for stored in run.bus.log if isinstance(stored.event.data, RoundClosed))
+    assert asyncio.run(successor_of(run.bus, run.started, 2, {})).prepared.config.earlier_norm == second.usual_norm > 0
+    fork = forked(run, 1, tmp_path)
+    assert fork.started.config.earlier_norm == first.usual_norm
+    assert models(fork) == models(run)[1:]
 
 
 def test_naming_the_same_strategy_and_examples_again_keeps_their_settings() -> None:

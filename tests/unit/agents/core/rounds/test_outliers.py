@@ -1,23 +1,31 @@
-"""A round leaves out updates that are absurdly larger than the others."""
+"""A round leaves out updates that are far larger than the others."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import numpy as np
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 import fedbus
+from fedbus.agents.core.learning.class_sums import ImpossibleSumsError
 from fedbus.agents.core.learning.limits import outliers_among
+from fedbus.agents.core.rounds.defences import default_outlier_factor
+from fedbus.agents.core.rounds.outliers import OutlierRule, SureNorms, UpdateSize
 from fedbus.agents.core.schemas.attacks import AttackSpec
-from fedbus.agents.core.schemas.events import MAX_OUTLIERS, RoundClosed, UpdateRejected
+from fedbus.agents.core.schemas.events import MAX_OUTLIERS, ModelPublished, RoundClosed, RoundFailed, UpdateRejected
 from fedbus.agents.core.strategies.strategy import Vector
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from fedbus.tools.analysis.report import results_in_words
 from fedbus.tools.analysis.report.rounds_text import model_rows
 from fedbus.tools.simulation.custom_training import UserTask
 from tests.support.builders import config
+from tests.support.small_data import few_held_out
 from tests.unit.agents.core.rounds.test_aggregation import HONEST, HUGE, Round
 from tests.vectors.view_case import closed
 
@@ -121,3 +129,104 @@ def test_the_state_of_an_outlier_is_not_kept() -> None:
 
     fedbus.simulate(train=with_state, workers=1, users=3, examples_per_user=2, rounds=2)
     assert states == {"user-000": False, "user-001": True, "user-002": True}
+
+
+def sizes(*norms: float, examples: int = 20) -> dict[str, UpdateSize]:
+    return {f"{examples}/{at}": UpdateSize(norm, examples, examples) for at, norm in enumerate(norms)}
+
+
+RULE = OutlierRule(factor=2, fewest=5)
+
+
+@pytest.mark.parametrize(
+    ("norms", "count"),
+    [
+        ([1] * 19 + [2], 0),
+        ([1] * 19 + [2.01], 1),
+        ([1] * 18 + [9, 9], 2),
+        ([1] * 95 + [9] * 5, 5),
+        ([0.1] * 15 + [1] * 5, 0),
+        ([1] * 4 + [4], 0),
+        ([1] * 4 + [4.01], 1),
+        ([0] * 90 + [0.1] * 8 + [1, 1], 0),
+        ([0] * 19 + [9], 0),
+        ([1] * 999 + [10], 0),
+    ],
+)
+def test_the_strict_limit_follows_the_largest_usual_norm(norms: Sequence[float], count: int) -> None:
+    assert len(RULE.outliers(sizes(*norms), rate=1)) == count
+
+
+def test_large_and_small_users_have_higher_limits() -> None:
+    usual = sizes(*[1] * 18)
+    assert not RULE.outliers(usual | sizes(200, examples=2_000) | sizes(20, examples=2), rate=1)
+    assert len(RULE.outliers(usual | sizes(201, examples=2_000) | sizes(21, examples=2), rate=1)) == 2
+
+
+def test_a_user_stays_whose_norm_has_not_fallen_with_the_others() -> None:
+    rule = replace(RULE, earlier=RULE.earlier_after(sizes(*[1] * 20).values(), rate=0.1))
+    assert not rule.outliers(sizes(*[0.01] * 19, 0.75), rate=0.05)
+    assert rule.outliers(sizes(*[0.01] * 19, 0.76), rate=0.05)
+    assert rule.outliers(sizes(*[0] * 19, 1.01), rate=0.05)
+
+
+@given(st.lists(st.floats(0, 50), min_size=1, max_size=40), st.integers(1, 40), st.sampled_from([0, 0.1, 5]))
+def test_an_update_that_is_sure_to_count_is_never_left_out(norms: list[float], seen: int, earlier: float) -> None:
+    rule = replace(RULE, earlier=earlier)
+    sure = SureNorms(rule, len(norms), rate=1)
+    for norm in norms[:seen]:
+        sure.note(norm)
+    updates = sizes(*norms)
+    assert all(updates[user].norm > sure.limit for user in rule.outliers(updates, rate=1))
+
+
+def test_twenty_sites_leave_out_a_hostile_one_and_keep_a_large_one() -> None:
+    names = tuple(f"u{index}" for index in range(20))
+    run = config(users=20).model_copy(update={"sites": names})
+    run = run.model_copy(update={"outlier_factor": default_outlier_factor(run)})
+    round_ = Round(run, [-3 * HONEST[0], 40 * HONEST[0], *[HONEST[0]] * 18], [10, 500, *[10] * 18])
+    aggregation = round_.read()
+    round_.close(aggregation)
+    assert [rejection.user for rejection in aggregation.refusals()] == ["u0"]
+
+
+@pytest.mark.parametrize(("users", "decision"), [(10, RoundClosed), (9, RoundFailed)])
+def test_one_impossible_update_fails_no_round_of_ten(users: int, decision: type) -> None:
+    round_ = Round(config(users=users), [HONEST[0]] * users)
+    aggregation = round_.read()
+    rejected = aggregation.rejection_of(aggregation.wanted()[0], ImpossibleSumsError("negative counts"))
+    aggregation.fold(round_.stream.add(rejected))
+    assert isinstance(aggregation.decide(round_.stream.now), decision)
+
+
+def simulate_twenty(**settings: Any) -> fedbus.Simulation:
+    data = {"held_out": str(few_held_out()), "partition": "dirichlet:0.5+linear"}
+    usual = {"users": 20, "examples_per_user": 30, "rounds": 3, "model": "perceptron", "workers": 1}
+    return fedbus.simulate(sources=data, **(usual | settings))
+
+
+def models_of(run: fedbus.Simulation) -> list[str]:
+    return [event.data.model.sha256 for event in run.events() if isinstance(event.data, ModelPublished)]
+
+
+def test_an_honest_run_is_plain_fedavg() -> None:
+    assert models_of(simulate_twenty()) == models_of(simulate_twenty(outlier_factor=0))
+
+
+def test_a_forged_update_is_left_out_whatever_its_factor_and_the_run_replays() -> None:
+    flipped = simulate_twenty(attack="sign-flip,users=0.05,strength=25", updates=True)
+    assert models_of(flipped) == models_of(simulate_twenty(attack="noise,users=0.05"))
+    assert not flipped.replay().differences
+    undefended = simulate_twenty(attack="sign-flip,users=0.05,strength=25", outlier_factor=0)
+    assert flipped.report().rounds[-1].accuracy > undefended.report().rounds[-1].accuracy + 0.1
+
+
+def train_with_factor(factor: float, parameters: Vector, task: UserTask) -> Vector:
+    return parameters + np.float32(2**-10 * (factor if task.user == "user-010" else 1))
+
+
+@pytest.mark.parametrize(("factor", "settings"), [(-8, {"updates": True}), (50, {}), (-25, {"workers": 2})])
+@pytest.mark.in_ci("-8-settings0", "50-settings1")
+def test_a_simulation_has_the_model_of_the_others(factor: float, settings: dict[str, Any]) -> None:
+    hostile = simulate_twenty(train=partial(train_with_factor, factor), rounds=2, **settings)
+    assert models_of(hostile) == models_of(simulate_twenty(train=partial(train_with_factor, 1), rounds=2))
