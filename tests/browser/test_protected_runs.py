@@ -194,9 +194,8 @@ USED_ROUNDS = """() => new Promise(resolve => {
 async def test_two_tabs_use_own_examples_no_more_often_than_one_user_counts(
     setup: Setup, context: BrowserContext
 ) -> None:
-    await setup.start(
-        "masked", users=20, rounds=4, fraction=0.5, protection={"helpers": HELPERS, "noise": 0.5, "force": True}
-    )
+    protection = {"helpers": HELPERS, "noise": 0.5, "force": True}
+    await setup.start("masked", users=20, rounds=4, fraction=0.5, protection=protection)
     async with (
         tab(context, setup.url, "client=a", "train/own", token=f"{TOKEN}&helpers={setup.pin}") as first,
         tab(context, setup.url, "client=b", "train/own") as second,
