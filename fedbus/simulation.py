@@ -163,6 +163,8 @@ def simulate(
         failure = RunFailedError(f"run {run} failed: {reasons}", hint="error.run has its events")
         failure.run = simulation
         raise failure
+    if simulated.finished.unlearned:
+        log_doubts([simulated.finished.reason])
     if study:
         log_doubts([*study.warnings, *(f"no result for {line}" for line in refusals)])
     elif not own_data:

@@ -49,7 +49,7 @@ class LearnedClasses:
             if data.problem is None:
                 self._site_trains[data.user] = self._site_trains.get(data.user, False) or data.classes != ()
                 self._add(data.classes)
-        elif self._started.untrained and not self._started.config.sites:
+        elif self._started.lacks_classes and not self._started.config.sites:
             if isinstance(data, ImagesLabelled):
                 self._has_examples = True
             elif isinstance(data, TaskAssigned) and self._has_examples:
@@ -98,9 +98,10 @@ class LearnedClasses:
         if newest.head:
             return newest.head.unlearned
         has_few_classes = traits_of(self._started.config.kind).named_classes and count <= MAX_LISTED_CLASSES
-        if not (self._started.untrained and has_few_classes and self._labels) or self._lacks_labels:
+        if not (has_few_classes and self._labels) or self._lacks_labels:
             return ()
-        return tuple(index for index in range(count) if index not in self._labels)
+        at_start = range(count) if self._started.untrained else self._started.unlearned
+        return tuple(index for index in at_start if index not in self._labels)
 
     def _why_nothing(self, learned: Sequence[str]) -> str:
         """Return the reason of the failure. ``learned`` has the only class with examples, if there is one."""

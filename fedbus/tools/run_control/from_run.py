@@ -15,7 +15,7 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.events import RoundClosed, RunStarted
+from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import DataAtSitesError
 from fedbus.agents.core.schemas.run_kinds import has_class_sums
@@ -27,6 +27,7 @@ from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.documents import read_document
+from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.own_code.source import code_digest
 from fedbus.tools.run_control.data_defaults import PARTITION_PATHS
@@ -123,6 +124,9 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
         earlier_norm = await _usual_norm_after(bus, started, number)
         run = replace(run, config=run.config.model_copy(update={"earlier_norm": earlier_norm}))
 
+    if isinstance(run.sources, RunObjects | DataForModel):
+        run = replace(run, sources=await _with_unlearned(bus, started, run.sources))
+
     warning = run_models.warning(number) if choice is None else ""
     notes += what_begins_anew(earlier, run.config)
     notes += map(withdrawal_warning, sorted(await withdrawn_sites_in(bus, started, number)))
@@ -136,6 +140,18 @@ async def _usual_norm_after(bus: EventBus, started: RunStarted, number: int) -> 
         if isinstance(closed, RoundClosed) and closed.round == number:
             return closed.usual_norm or None
     return started.config.earlier_norm
+
+
+async def _with_unlearned(
+    bus: EventBus, started: RunStarted, sources: RunObjects | DataForModel
+) -> RunObjects | DataForModel:
+    """Return the sources with the classes that the earlier run has not taught its model."""
+    stored = await bus.find(filter_of(RunFinished, run=started.run))
+    if stored is None or not isinstance(end := stored.event.data, RunFinished):
+        return sources
+    if isinstance(sources, DataForModel):
+        return replace(sources, unlearned=end.unlearned)
+    return sources.model_copy(update={"unlearned": end.unlearned})
 
 
 def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft) -> RoundChoice:

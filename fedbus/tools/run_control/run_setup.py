@@ -112,6 +112,7 @@ async def publish_start(
         batch_norms=batch_norms_of(manifest) if manifest else (),
         new_head=may_have_new_head and manifest is not None and _has_random_head(manifest, sources.base_model),
         untrained=manifest is not None and _is_untrained(config, manifest, sources.base_model),
+        unlearned=sources.unlearned,
         findings=sources.findings,
         fit=await _first_sums(bus, config, sources) if config.fit else _sums_for(config, manifest),
         # This supplies the field `dataset` in every run, and the hostile users if the run simulates an attack.

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from fedbus.agents.core.schemas.class_sums import ClassIndices
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import ForkedFrom
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
@@ -71,13 +72,14 @@ class RunSources:
 class DataForModel:
     """Files with new data for a model that is already in the object store.
 
-    ``trained_on`` is the dataset that the model was trained on.
+    ``trained_on`` is the dataset that the model was trained on, and ``unlearned`` has the classes that it lacked.
     """
 
     data: RunSources
     artifacts: Ref
     base_model: Ref
     trained_on: Ref
+    unlearned: tuple[int, ...] = ()
 
 
 class RunObjects(BaseModel):
@@ -89,6 +91,7 @@ class RunObjects(BaseModel):
     artifacts: ObjectName
     base_model: ObjectName
     forked_from: ForkedFrom | None = Field(default=None, exclude_if=lambda origin: origin is None)
+    unlearned: ClassIndices = Field(default=(), exclude_if=lambda classes: not classes)
 
 
 def objects_of(started: RunStarted) -> RunObjects:
@@ -132,6 +135,7 @@ class StoredSources:
         partition: the scheme that has assigned the examples to users, if any.
         forked_from: the earlier run and round that this run continues as a fork.
         findings: the warnings of the data check that make the run's scores doubtful.
+        unlearned: the classes that a continued model has not learned.
     """
 
     dataset: Ref
@@ -140,3 +144,4 @@ class StoredSources:
     partition: str | None
     forked_from: ForkedFrom | None = None
     findings: tuple[str, ...] = ()
+    unlearned: tuple[int, ...] = ()

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -66,9 +67,9 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
     if isinstance(sources, StoredSources):
         return sources
     if isinstance(sources, RunObjects):
-        return await _find_objects(bus, config, sources)
+        return replace(await _find_objects(bus, config, sources), unlearned=sources.unlearned)
     if isinstance(sources, DataForModel):
-        return await _put_data_for_model(bus, config, sources)
+        return replace(await _put_data_for_model(bus, config, sources), unlearned=sources.unlearned)
     if isinstance(sources, SiteSources):
         return await _put_site_sources(bus, config, sources)
     # Neither a fit nor own code comes with artifacts, so their first model is created here.

@@ -97,7 +97,7 @@ def classes_to_report(setup: SiteSetup, run: SiteRun) -> tuple[int, ...] | None:
         return ()
     config = run.started.config
     # Class sums show the classes themselves. Secure aggregation hides what each site has trained on.
-    if not run.started.untrained or config.has_class_sums or config.protection:
+    if not run.started.lacks_classes or config.has_class_sums or config.protection:
         return None
     has_few_classes = traits_of(config.kind).named_classes and len(run.dataset.classes) <= MAX_LISTED_CLASSES
     return reading.classes if has_few_classes else None

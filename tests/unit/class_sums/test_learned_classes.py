@@ -18,6 +18,9 @@ from fedbus.run_failure import RunFailedError
 from fedbus.tools.analysis.file_score import with_all_classes
 from fedbus.tools.analysis.model_export import write_model
 from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.run_control.from_run import successor_of
+from fedbus.tools.simulation.copied_sources import copy_sources
+from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.summaries import summary_of
@@ -86,7 +89,7 @@ def test_one_site_is_enough_to_teach_a_class(rehearse, settings):
 @STRATEGIES
 @pytest.mark.parametrize("counts", [dict.fromkeys(CLASSES, 5), {"meet": 70, "won": 5}], ids=["no class", "one class"])
 def test_a_run_that_has_learned_nothing_fails_and_has_no_export(rehearse, settings, counts, tmp_path):
-    with pytest.raises(RunFailedError, match="learned nothing.*lower --min-count") as failure:
+    with pytest.raises(RunFailedError, match=r"learned nothing.*lower --min-count") as failure:
         rehearse(counts, **settings)
     run = failure.value.run
     assert run.replay().differences == []
@@ -101,12 +104,17 @@ def test_masked_sums_show_only_the_classes_of_all_sites_together(rehearse):
     assert events_of(run, RunFinished)[0].unlearned == (1,)
 
 
-def test_a_class_that_no_simulated_user_gets_is_left_out(built_once, tmp_path):
+def test_a_class_that_no_simulated_user_gets_is_left_out_also_of_a_continued_run(built_once, tmp_path):
     write_messages(tmp_path / "texts.csv", 0, {"meet": 60, "prize": 2, "won": 60})
     artifacts = built_encoder(built_once) / "artifacts"
     data = fedbus.prepare(tmp_path / "texts.csv", held_out=0.2, artifacts=artifacts)
     run = fedbus.simulate(data=data, model=artifacts, strategy="fedavg", rounds=1, users=2, examples_per_user=4)
     assert events_of(run, RunFinished)[0].unlearned == (1,)
+
+    continued = asyncio.run(successor_of(run._bus, run.view.started, None, {})).prepared
+    copies = asyncio.run(copy_sources(run._bus, continued.sources, tmp_path / "copies"))
+    later = simulate("later", continued.config, continued.sources, SimulationOptions(workers=1), copies)
+    assert (later.started.untrained, later.finished.unlearned) == (False, (1,))
 
 
 def test_a_lacking_class_gets_a_logit_that_never_wins():

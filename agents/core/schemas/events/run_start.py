@@ -68,11 +68,17 @@ class RunStarted(Payload):
     labeller_score: LabellerScore | None = optional(None, "how the run's labeller does against these true classes")
     new_head: bool = optional(False, "only with a labeller, and without class sums: the base model's head is random")
     untrained: bool = optional(False, "the base model has learned no class yet; earlier versions did not record this")
+    unlearned: ClassIndices = optional((), "only if the run continues a model: the classes that this has not learned")
     fit: FitProgress | None = optional(None, "only in fits and with class sums: what round 1 needs")
     head: FirstHead | None = optional(None, "only with class sums: what the base model rests on")
     server_state: Ref | None = optional(None, "only with class sums: those of the class names and trusted examples")
     by: Person = optional("", "only in live runs at sites: who started the run; empty if unknown")
     owner: Name | None = optional(None, "the researcher whose tokens open the run, if a researcher started it")
+
+    @property
+    def lacks_classes(self) -> bool:
+        """Whether the base model has classes that it has not learned."""
+        return self.untrained or bool(self.unlearned)
 
     @property
     def statistics(self) -> int:
