@@ -30,7 +30,8 @@ def with_visitors(study: Study, visitors: int, answers: int, seed: int) -> dict[
     _, masked = study.simulate("iid", masked=True, fraction=DEFAULT_MIN_USERS / visitors, **settings)
     pooled = study.pooled(np.concatenate(owned))
     crowd = Crowd(study.artifacts, (study.held_out.examples, study.held_out.labels))
-    averaged = asyncio.run(crowd.teach([(study.users.examples[own], study.users.labels[own]) for own in owned]))
+    labelled = [(study.users.examples[own], study.users.labels[own]) for own in owned]
+    averaged = asyncio.run(crowd.teach(labelled, strategy="fedavg"))
     return {
         "no answer": base.accuracy,
         "class sums": plain.accuracy,

@@ -50,9 +50,7 @@ def encoder(built_once: BuiltOnce, tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 def rehearse(encoder: Path, *sites: str, **settings: Any) -> list:
     files = {site: f"{site}.csv" for site in sites}
-    run = fedbus.simulate(
-        sites=files, like="schema.json", model=encoder, strategy="class-sums", updates=True, **settings
-    )
+    run = fedbus.simulate(sites=files, like="schema.json", model=encoder, updates=True, **settings)
     assert run.replay().differences == []
     return [event.data for event in run.events()]
 
@@ -98,12 +96,14 @@ def test_a_site_without_a_full_class_adds_nothing(encoder: Path, masked: bool) -
 
 async def test_sites_approve_send_once_export_and_withdraw(shell: Shell, built_once: BuiltOnce) -> None:
     artifacts = built_encoder(built_once) / "artifacts"
-    study = ("--like", "schema.json", "--artifacts", str(artifacts), "--strategy", "class-sums")
+    study = ("--like", "schema.json", "--artifacts", str(artifacts))
     federation = await Federation.of(shell, *SITES)
     for seed, counts in enumerate([USUAL_COUNTS | {"won": 9}, USUAL_COUNTS, USUAL_COUNTS]):
         write_messages(shell.folder / f"{SITES[seed]}.csv", seed, counts)
     await asyncio.gather(federation.join("bern", asks=True), federation.join("lyon"), federation.join("oslo"))
-    assert "--strategy class-sums" in await shell.run("site", "schema", "--label", "label", "--sites", "lyon,oslo")
+    assert "--model sentence-transformers/" in await shell.run(
+        "site", "schema", "--label", "label", "--sites", "lyon,oslo"
+    )
 
     async def approved(run: str, *options: str) -> list:
         await federation.start(run, *study, *options)

@@ -68,7 +68,7 @@ class VisitorForm(Body):
         """Return the command that starts the run of a form without problems."""
         name = ["--name", self.name] if self.name else []
         model = ["--model", ENCODERS[self.examples], "--classes", self._classes_option()]
-        rounds = ["--strategy", CLASS_SUMS, "--visitors", str(int(self.visitors)), "--start-round"]
+        rounds = ["--visitors", str(int(self.visitors)), "--start-round"]
         return shlex.join(["fedbus", "run", "start", *name, *model, *rounds])
 
     def _described(self) -> list[tuple[str, str]]:

@@ -28,6 +28,7 @@ from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.starting.labelled_files import read_labelled
 from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.new_head import allows_class_sums, with_head_strategy
 from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.recommended import recommended_for_visitors
 from fedbus.tools.starting.request import RunRequest
@@ -41,6 +42,7 @@ Clipping to the median norm is not enough. Visitors who only confirm send zeros,
 can itself be the median. A fixed limit therefore applies too. It is about the norm of one honest correction."""
 MAX_TRUSTED = 2_000
 """Most trusted examples. The command computes their features before the run starts."""
+_TRUSTED_NEEDS = f"`sources.trusted` needs `visitors.places` and `strategy={CLASS_SUMS}`"
 _OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fields.PYTHON, fields.EDGES)
 """Sources that only other kinds of runs can use."""
 
@@ -51,14 +53,16 @@ class RunWithVisitors(RunKind):
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after building its model and converting the operator's examples."""
         _check_request(request)
-        request = _with_defaults(request)
-        # Validate the settings once before the slow build, without the two tables that depend on the model.
-        trial = request.draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS)
-        resolve_and_check(trial, request.folder, request.origin)
-        self._advise(request)
+        if not allows_class_sums(request):
+            # Validate the settings once before the slow build, without the two tables that depend on the model.
+            trial = _with_defaults(request).draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS)
+            resolve_and_check(trial, request.folder, request.origin)
 
         artifacts = _artifacts(request, self._listener)
         manifest = load_manifest(artifacts)
+        request = _with_defaults(with_head_strategy(request, artifacts, self._listener.note))
+        if request.source(fields.TRUSTED) and not _has_class_sums(request):
+            raise WrongUsageError(_TRUSTED_NEEDS)
         request = self._with_recommendations(request, artifacts)
         # Validate them again, with the built model as the only source.
         draft = request.draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(artifacts))
@@ -68,11 +72,6 @@ class RunWithVisitors(RunKind):
         schema = request.source(fields.SCHEMA)
         data_format = dataset_fields(schema) if schema else {"classes": manifest.model.classes}
         return replace(run, sources=self._with_examples(request, SiteSources(artifacts, manifest, data_format)))
-
-    def _advise(self, request: RunRequest) -> None:
-        """Suggest a setting that would improve the run. ``OPTION`` is the text of the setting for class sums."""
-        if fields.CLASSES in request.draft and fields.STRATEGY not in request.draft:
-            self._listener.note(f"{OPTION} would learn new classes from far fewer labels")
 
     def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
         """Return the request with the training settings that are recommended for its model, and report each one."""
@@ -99,8 +98,9 @@ def check_visitor_sources(request: RunRequest) -> None:
             "`sources.classes` needs `visitors.places`, or photos to label; the schema names the classes of sites",
             hint="leave it out",
         )
-    if request.source(fields.TRUSTED) and not (request.is_for_visitors and _has_class_sums(request)):
-        raise WrongUsageError(f"`sources.trusted` needs `visitors.places` and `strategy={CLASS_SUMS}`")
+    may_have_class_sums = fields.STRATEGY not in request.draft or _has_class_sums(request)
+    if request.source(fields.TRUSTED) and not (request.is_for_visitors and may_have_class_sums):
+        raise WrongUsageError(_TRUSTED_NEEDS)
 
 
 def _has_class_sums(request: RunRequest) -> bool:
