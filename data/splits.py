@@ -107,7 +107,7 @@ class Splitter:
             return None
         parts = self._hold_out_groups(order, labels, related.groups)
         if parts:
-            self.note(f"held out whole persons by {related.column}; --split within-users holds out examples of each")
+            self.note(f"the test set has only new values of {related.column}; --split within-users tests on known ones")
         return parts
 
     def _hold_out_groups(

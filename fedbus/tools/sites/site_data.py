@@ -22,7 +22,7 @@ from fedbus.data.person_counts import Persons
 from fedbus.data.preparing.options import HELD_OUT_SHARE, SourceOptions
 from fedbus.data.sites.known_sides import on_known_sides
 from fedbus.data.sites.source import SiteSource
-from fedbus.data.sites.split import Rows, halves_by_content
+from fedbus.data.sites.split import Rows, halves_by_content, keys_for_halves
 from fedbus.data.tables.content import Contents
 from fedbus.data.wording import Note, number_of
 from fedbus.tools.sites.data_files import OTHER_OPTION, opened_data
@@ -76,6 +76,9 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
             # The data may have been edited. Move each example back to the side on which the split has recorded it.
             training, held_out = parts
             parts, split = on_known_sides(training, held_out, split)
+            if split.by_person and not isinstance(source.data, list):
+                # The checks saw the copies before they were moved. Only photos can have inexact ones.
+                findings = tuple(finding for finding in findings if finding.kind != "copies")
         # Moving examples back can leave a small site without held-out examples, so an empty part is dropped.
         examples = guarded([part for part in parts if len(part)], setup, run, note)
         fingerprint = division.fingerprint()
@@ -97,7 +100,7 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         # Earlier versions divided by position. A run that began with such a version keeps its halves.
         halves = halves_of(len(keys), fewest=2)
     else:
-        halves = halves_by_content(keys, setup.min_count)
+        halves = halves_by_content(keys_for_halves(keys) if split.by_person else keys, setup.min_count)
     counts = None
     if training_persons.recur or held_out_persons.recur:
         counts = PersonCounts(

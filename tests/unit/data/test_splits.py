@@ -193,7 +193,7 @@ def test_a_separate_source_with_the_same_users_is_reported(tmp_path):
 def test_a_column_of_persons_is_held_out_whole_and_is_no_input(tmp_path):
     source, _ = rows(tmp_path)
     data = fedbus.prepare(source, label="ill")
-    assert "held out whole persons by patient" in str(data)
+    assert "the test set has only new values of patient" in str(data)
     assert not [found for found in data.summary.findings if "patient" in found.evidence]
 
 

@@ -52,7 +52,7 @@ async def test_every_format_has_the_classes_and_the_preprocessing_of_images(tmp_
 async def test_the_weights_alone_predict_for_the_rows_of_a_table(tmp_path, monkeypatch):
     draw, names = np.random.default_rng(0), ("2", "10", "1")
     towns, classes = draw.choice(["Bonn", "Ulm"], 600), draw.integers(0, 3, 600)
-    rows = [f"{draw.normal(500 + 80 * at, 50):.1f},{town},{names[at]}" for town, at in zip(towns, classes, strict=True)]
+    rows = [f"{draw.normal(500 + 80 * at, 50):.4f},{town},{names[at]}" for town, at in zip(towns, classes, strict=True)]
     for name, part in (("first.csv", rows[:400]), ("rows.csv", rows[400:])):
         (tmp_path / name).write_text("\n".join(["price,town,label", *part]))
     data = fedbus.prepare(tmp_path / "first.csv", tmp_path / "data", held_out=tmp_path / "rows.csv", predict="classes")

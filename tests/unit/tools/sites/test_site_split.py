@@ -243,9 +243,11 @@ def test_a_stored_split_by_rows_stays_as_it_is() -> None:
 def test_copies_with_other_remarks_stay_together() -> None:
     agree(site("lyon", patients()))
     copies = pd.concat([patients().assign(notes=[f"{note} {copy}" for note in NOTES]) for copy in "abc"])
-    training, *halves = sides(site("lyon", copies))
+    lyon = site("lyon", copies)
+    training, *halves = sides(lyon)
     assert len(training) + len(set.union(*halves)) == 200
     assert 140 < len(training) < 180
+    assert "copies" not in doubts(lyon, opened("study"))
 
 
 def test_a_table_with_few_possible_rows_holds_out_a_fifth_of_each() -> None:
