@@ -23,7 +23,7 @@ from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.related import column_of_persons, related_examples
 from fedbus.data.preparing.row_labels import labels_of, row_entries, users_of
 from fedbus.data.preparing.unit_row import without_unit_row
-from fedbus.data.questions.marks import with_marks_as_words
+from fedbus.data.questions.marks import with_marks_as_values
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.centuries import with_century
 from fedbus.data.tables.column_arrays import object_column
@@ -357,7 +357,7 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
     options = rows.options
     chosen = [name for name in options.column if name not in (label, *options.without)]
     candidates = chosen or [name for name in names if name not in (*options.without, *table.nameless)]
-    contents = {name: with_marks_as_words(table, name, rows.contents[name]) for name in candidates}
+    contents = {name: with_marks_as_values(table, name, rows.contents[name]) for name in candidates}
     selection = select_columns(
         contents, names, chosen=chosen, without=options.without, nameless=table.nameless, values=values
     )

@@ -24,7 +24,7 @@ from fedbus.data.tables.label import LABEL_WORD, find_label, label_choices, usua
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.one_hot_labels import class_columns, is_flag
 from fedbus.data.tables.table import Table
-from fedbus.data.tables.useless_columns import UNIQUE_WORDS, has_sentences, is_mostly_empty, why_useless
+from fedbus.data.tables.useless_columns import UNIQUE_WORDS, has_sentences, why_useless
 from fedbus.data.wording import OTHER_DATA, Note, some_of
 
 TEXT_COLUMN = "text"
@@ -127,7 +127,7 @@ def _use_with_texts(
         others.remove(label)
     named = [name for name in others if name not in table.nameless]
     inputs = [name for name in named if name.lower() != USER_COLUMN]
-    if any(not why_useless(name, contents[name]) and not is_mostly_empty(contents[name]) for name in inputs):
+    if any(not why_useless(name, contents[name]) for name in inputs):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
         return TableUse("rows", label=label)
     short_texts = [name for name in inputs if why_useless(name, contents[name]) == UNIQUE_WORDS]

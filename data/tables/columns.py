@@ -23,7 +23,7 @@ from fedbus.data.tables.schema import (
     names_of,
 )
 from fedbus.data.tables.series import series_of
-from fedbus.data.tables.spellings import may_differ, word_key
+from fedbus.data.tables.spellings import differ_clearly, is_symbol, may_differ, word_key
 from fedbus.data.tables.table import as_text
 from fedbus.data.tables.useless_columns import CONSTANT, ID, ROW_NUMBER, why_useless
 
@@ -129,8 +129,8 @@ def _categories(content: Content) -> tuple[str, ...]:
     for index in np.argsort(-content.cells.counts, kind="stable").tolist():
         rows_by_key[word_key(words[index])][words[index]] += int(content.cells.counts[index])
     totals = Counter[str]()
-    for rows in rows_by_key.values():
-        if may_differ(rows, words):
+    for key, rows in rows_by_key.items():
+        if may_differ(rows, words) and (is_symbol(key) or differ_clearly(rows, words)):
             totals += rows
         else:
             totals[next(iter(rows))] = rows.total()

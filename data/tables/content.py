@@ -10,7 +10,7 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.tables.days import are_open_dates, days_of, days_of_cells
+from fedbus.data.tables.days import are_open_dates, days_of, days_of_cells, is_day_range
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, is_code, numbers_in, without_unit
 from fedbus.data.tables.table import Cells, Table, distinct_cells
@@ -38,6 +38,7 @@ class Content:
         cells: the distinct cells, without missing values, if the column has text.
         unreadable: number of cells that are not of this kind.
         example: index of the first row with such a cell, and the cell.
+        marked: number of missing values whose mark may mean 0 or no, if they have been counted.
     """
 
     kind: CellKind
@@ -45,6 +46,7 @@ class Content:
     cells: Cells | None = None
     unreadable: int = 0
     example: tuple[int, Any] = (0, "")
+    marked: int = 0
 
     @property
     def rows(self) -> int:
@@ -167,6 +169,8 @@ def _as_numbers_or_dates(column: Cells, words: Content, notation: Notation) -> C
     amounts = without_unit(column)
     first_values = amounts.values[:_PEEKED_CELLS]
     peeked = Cells(first_values, np.arange(len(first_values)))
+    if 2 * sum(map(is_day_range, first_values)) > len(first_values):
+        return None
     for kind in _AMOUNT_KINDS:
         # Parse the whole column only if most of its first distinct cells are of this kind.
         if 2 * read_as(kind, peeked, notation, unit="").filled <= len(first_values):

@@ -33,6 +33,7 @@ _COMPACT_DATE = re.compile(
     r"\d{1,2}(?i:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(?P<year>\d{4}|\d{2})(?P<time>[: ]\d.*)?"
 )
 """Matches the dates of Stata and SAS, such as 12jun2019 and 12JUN19:14:30:00."""
+_DAY_RANGE = re.compile(r"[A-Za-z]{3,9}\.? \d{1,2}-\d{1,2}")
 _CENTURY_MONTHS = 1_200
 _MONTH = re.compile(r"\d{4}-\d{2}")
 _TIME = re.compile(
@@ -97,6 +98,11 @@ def are_open_dates(days: NDArray[np.float64]) -> NDArray[np.bool]:
 def is_date(text: str) -> bool:
     """Return whether a text is written like a date, with or without a time."""
     return _date_format(text, day_first=False) is not None
+
+
+def is_day_range(cell: object) -> bool:
+    """Return whether a cell is written like May 24-29, which would pass for a date with a two-digit year."""
+    return isinstance(cell, str) and _DAY_RANGE.fullmatch(cell) is not None
 
 
 def is_compact_date(text: str) -> bool:

@@ -17,7 +17,6 @@ _PAIRS_OF_ALLELES = re.compile(r"(?i)(?!ii$)(?:([a-z])[/|]?\1 ?)+")
 _RHESUS = re.compile(r"(?i)[cde]+")
 _DELIBERATE_ROWS = 10
 _SYMBOL_LETTERS = 2
-"""Most letters of a symbol or a code, such as Co and CO."""
 
 
 def plain(text: str) -> str:
@@ -69,8 +68,7 @@ def is_genotype(word: str) -> bool:
 def case_may_matter(word: str) -> bool:
     """Return whether a word is a symbol, or has capitals where ordinary words have none."""
     is_ordinary = word in (word.lower(), word.upper(), word.capitalize(), word.title())
-    is_symbol = sum(map(str.isalpha, word)) <= _SYMBOL_LETTERS
-    return not is_ordinary or is_symbol or is_genotype(word) or _RHESUS.fullmatch(word) is not None
+    return not is_ordinary or is_symbol(word) or is_genotype(word) or _RHESUS.fullmatch(word) is not None
 
 
 def are_known_words(names: Collection[str]) -> bool:
@@ -93,5 +91,11 @@ def are_deliberate(rows: Mapping[str, int]) -> bool:
 
 
 def differ_clearly(rows: Mapping[str, int], column: Collection[str]) -> bool:
-    """Return whether spellings with these numbers of rows `may_differ`, and no slip explains them."""
-    return may_differ(rows, column) and (are_deliberate(rows) or any(map(is_genotype, rows)))
+    """Return whether spellings with these numbers of rows `may_differ`, and are neither slips nor a phrase."""
+    is_deliberate_code = are_deliberate(rows) and not any(" " in word for word in rows)
+    return may_differ(rows, column) and (is_deliberate_code or any(map(is_genotype, rows)))
+
+
+def is_symbol(word: str) -> bool:
+    """Return whether a word has as few letters as Co and CO."""
+    return sum(map(str.isalpha, word)) <= _SYMBOL_LETTERS

@@ -32,8 +32,6 @@ _ID_NAME = re.compile(r"(?is:(?:.*[\W_])?(?:id|uuid|guid))|.*[a-z](?:Id|ID)")
 _SERIAL_NAME = re.compile(
     r"(?i)(sample|case|record|serial|row|specimen|patient|subject)[\W_]*(code ?)?(number|no|nr)\W*"
 )
-_FILLED_SHARE = 0.05
-"""Share of filled cells from which a column can teach a model something."""
 _FEW_WORDS = 5
 """Largest number of distinct words that are categories in any table, however short."""
 _PEEKED_TEXTS = 1_000
@@ -61,7 +59,7 @@ def why_useless(name: str, content: Content) -> str:
     rows = content.rows
     if not content.filled:
         return "empty"
-    if is_mostly_empty(content) and content.filled < max(MANY_ROWS, _FILLED_SHARE * rows):
+    if 2 * (content.filled + content.marked) < rows:
         return f"{1 - content.filled / rows:.0%} of its cells are empty"
     if content.distinct == 1 and content.filled == rows > 1:
         return CONSTANT
@@ -72,11 +70,6 @@ def why_useless(name: str, content: Content) -> str:
     if content.kind == "words" and content.distinct > max(_FEW_WORDS, content.filled / 2):
         return UNIQUE_WORDS
     return ROW_NUMBER if is_row_number(content) else ""
-
-
-def is_mostly_empty(content: Content) -> bool:
-    """Return whether more than half of a column's cells are missing."""
-    return 2 * content.filled < content.rows
 
 
 def is_id(name: str, content: Content) -> bool:

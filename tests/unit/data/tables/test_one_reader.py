@@ -48,6 +48,8 @@ def short_dates(first: int, last: int) -> list[str]:
         (["Co", "CO", "Fe"], ("CO", "Co", "Fe")),
         (["EU", "NA", "APAC"], ("APAC", "EU", "NA")),
         (["Oslo", "Oslo", "OSLO", "Bern", "NA"], ("Bern", "Oslo")),
+        (["New Ulm", "New Ulm", "NEW Ulm", "Bern"], ("Bern", "New Ulm")),
+        (["May 24-29", "June 3-10"], ("June 3-10", "May 24-29")),
         (["M", "M", "m", "F", "-"], ("F", "M")),
         (["1", "1", "1.0", "many"], ("1", "many")),
     ],
@@ -134,7 +136,7 @@ def test_every_incomplete_row_is_kept_and_flagged_with_means_of_the_training_row
 
 
 @pytest.mark.parametrize(
-    "cells", [["1", "2", "3", ""], ["1", "", ""], ["0", "", ""], ["5", "7", "-", "-", "-"]], ids=str
+    "cells", [["1", "2", "3", ""], ["1", "1", ""], ["0", "0", ""], ["5", "7", "-", "-", "-"]], ids=str
 )
 def test_the_flag_tells_a_missing_value_from_a_real_one_that_equals_the_mean(cells, tmp_path):
     (users,) = standardise([with_column(cells * 30, tmp_path).users])
