@@ -39,6 +39,7 @@ from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.process.files import link_or_copy, replacing, write_atomically
 from fedbus.bus.process.outputs import Output
 from fedbus.data.dataset import SCHEMA_NAME
+from fedbus.data.tables.imputed_values import with_gaps
 from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import markdown_text
 from fedbus.statistics.fits.model import read_model
@@ -292,6 +293,7 @@ def _write_raw_and_schema(model: RunModel, out: Path, forms: Collection[ExportFo
         write_atomically(out / PARAMETERS, model.content)
         paths.append(out / PARAMETERS)
     if model.table is not None:
-        write_atomically(out / SCHEMA_NAME, schema_file(model.table, model.scaling).to_json())
+        schema = schema_file(with_gaps(model.table, model.scaling), model.scaling)
+        write_atomically(out / SCHEMA_NAME, schema.to_json())
         paths.append(out / SCHEMA_NAME)
     return paths
