@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import re
 
+import numpy as np
+
 from fedbus.data.checks.advice import finding
-from fedbus.data.checks.survey import Survey, words_of
+from fedbus.data.checks.survey import Numbers, Survey, words_of
 from fedbus.data.findings import Finding
 from fedbus.data.wording import OTHER_DATA
 
@@ -23,6 +25,10 @@ _FEW_TIMES = 5
 """A survival time has more distinct values than this. Fewer are more likely visits or stages."""
 _MAX_EVENT_VALUES = 3
 """Most values of an event: censored, happened, and one competing event."""
+_USUAL_TERMS = 5
+"""So many values, such as 12, 24, 36, 48 and 60 months, make up most of a duration that was agreed in advance."""
+_SIMILAR_SHARES = 0.25
+"""Largest difference between two classes in their shares of rows up to any term (Kolmogorov's distance)."""
 
 
 def survival_finding(survey: Survey) -> Finding | None:
@@ -48,6 +54,8 @@ def _censored_label(survey: Survey) -> Finding | None:
     """
     for column in survey.columns:
         if 2 <= column.distinct <= _MAX_EVENT_VALUES and _EVENT.fullmatch(words_of(column.name)):
+            if _is_agreed_term(survey.labels, column.values):
+                continue
             evidence = (
                 f"{survey.label} seems to be a survival time, of which {column.name} tells whether it is censored"
             )
@@ -59,14 +67,31 @@ def _censored_label(survey: Survey) -> Finding | None:
 def _time_among_inputs(survey: Survey) -> Finding | None:
     """Find the time beside a label that is named like an event. A short time gives the event away.
 
-    Evidence: an input with many values is named like a duration.
-    Limits: it relies on names alone, and is wrong about a duration that is known in advance, such as a loan's term.
+    Evidence: an input with many values is named like a duration, and is no agreed term.
+    Limits: it is wrong about a duration that is known in advance and has no usual values.
     """
     for column in survey.inputs:
         if _DURATION.fullmatch(words_of(column.name)) and column.distinct > _FEW_TIMES and not column.is_date:
+            if _is_agreed_term(column.values, survey.labels):
+                continue
             evidence = (
                 f"{column.name} seems to be the survival time until {survey.label}, which is known only afterwards"
             )
             advice = f"for censored times, see {OTHER_DATA}, or add"
             return finding("survival", evidence, advice, "--without", column.name)
     return None
+
+
+def _is_agreed_term(times: Numbers, events: Numbers) -> bool:
+    """Return whether a duration has a few usual values whatever its outcome, as the term of a loan has.
+
+    Events happen at any time. If they are only noticed at a few visits, they still come before the end of follow-up.
+    """
+    is_filled = np.isfinite(times) & np.isfinite(events)
+    _, terms, counts = np.unique(times[is_filled], return_inverse=True, return_counts=True)
+    if 2 * np.sort(counts)[-_USUAL_TERMS:].sum() <= counts.sum():
+        return False
+    events = events[is_filled]
+    by_class = [np.bincount(terms[events == event], minlength=len(counts)) for event in np.unique(events)]
+    shares = [rows.cumsum() / rows.sum() for rows in by_class]
+    return bool(np.ptp(shares, axis=0).max() < _SIMILAR_SHARES)

@@ -21,6 +21,9 @@ from fedbus.data.wording import Note, listed
 
 _UNIT_FACTOR = 2
 """Ratio of two means that suggests other units. A kilogram has 2.2 pounds."""
+_SAME_VARIATION = 4 / 3
+_LARGE_FACTOR = 7
+"""Other patients can multiply a mean by less than 7. Then the deviation must match that factor within a third."""
 _FAR_DEVIATIONS = 3
 """Distance between two means, in standard deviations, that a different group of patients would seldom cause."""
 _CHANCE_ERRORS = 6
@@ -46,10 +49,10 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
     return without_other_units(name, columns, conflict)
 
 
-def without_other_units(name: str, columns: BySite, conflict: Note, *, advice: str = "") -> BySite:
+def without_other_units(name: str, columns: BySite, conflict: Note, *, has_advice: bool = True) -> BySite:
     """Return the summaries of a column from the sites that use its usual unit. Other units would spoil the scaling.
 
-    Report the other sites as a conflict. `advice` replaces what the report says about the schema.
+    Report the other sites as a conflict. With `has_advice`, the report says what follows for the schema.
 
     Evidence: a site's mean is far from the usual one, and its deviation differs by about the same factor.
     Limits: it misses small factors, such as miles for kilometres, and columns around 0. Very different patients can
@@ -59,11 +62,7 @@ def without_other_units(name: str, columns: BySite, conflict: Note, *, advice: s
     if not scales:
         return columns
     ranked = sorted(scales, key=scales.__getitem__)
-    # The site with the median mean has the usual unit. An even number of sites has two in the middle, of which the one
-    # with more filled cells counts.
-    middle = len(ranked) // 2
-    middle_sites = ranked[-1 - middle], ranked[middle]
-    usual = max(middle_sites, key=lambda site: columns[site].count)
+    usual = _usual_site(scales, columns)
     odd = [site for site, scale in scales.items() if _is_multiple(scale, scales[usual])]
     # Among hundreds of small sites, two means are always far apart.
     ranked = [site for site in ranked if site in (usual, *odd) or columns[site].count >= _FEWEST_FOR_MEAN]
@@ -74,18 +73,48 @@ def without_other_units(name: str, columns: BySite, conflict: Note, *, advice: s
     for_schema = "if so, convert it there and write the schema again"
     if odd:
         for_schema = (
-            'the schema has the range of the other sites; unless you widen its "low" and "high", '
+            'the schema has the range of the other sites; unless you add "accept": ["differences"] to it, '
             f"{listed(odd)} must convert it"
         )
-    conflict(
-        f"{name} has the mean {smallest.mean:.4g} at {ranked[0]} and {largest.mean:.4g} at {ranked[-1]}; they may use "
-        f"other units; {advice or for_schema}"
-    )
+    means = f"{smallest.mean:.4g} at {ranked[0]} and {largest.mean:.4g} at {ranked[-1]}"
+    finding = f"{name} has the mean {means}; they may use other units"
+    conflict(f"{finding}; {for_schema}" if has_advice else finding)
     return {site: column for site, column in columns.items() if site not in odd}
 
 
-def report_constants(name: str, columns: BySite, conflict: Note) -> None:
-    """Report sites that have one value where others have many, such as a cholesterol of 0 for "not measured"."""
+def _usual_site(scales: dict[str, _Scale], columns: BySite) -> str:
+    """Return the site with the median mean. Of two in the middle, the one with more filled cells counts."""
+    ranked = sorted(scales, key=scales.__getitem__)
+    middle = len(ranked) // 2
+    return max(ranked[-1 - middle], ranked[middle], key=lambda site: columns[site].count)
+
+
+def in_other_units(columns: BySite) -> list[str]:
+    """Return the sites with such clear evidence of another unit that it stops an exact fit.
+
+    Evidence: a measurement's mean is a multiple of the usual one, and its deviation is the same multiple.
+    """
+    scales = _scales_by_site({site: column for site, column in columns.items() if column.frequent is None})
+    if not scales:
+        return []
+    usual = scales[_usual_site(scales, columns)]
+    sites = []
+    for site, scale in scales.items():
+        low, high = sorted((scale, usual))
+        mean_factor = high.mean / low.mean
+        tolerance = _UNIT_FACTOR if mean_factor > _LARGE_FACTOR else _SAME_VARIATION
+        is_proportional = 1 / tolerance < high.deviation / low.deviation / mean_factor < tolerance
+        has_evidence = columns[site].count >= _FEWEST_FOR_MEAN or _is_multiple(scale, usual)
+        if has_evidence and is_proportional and _are_far_apart(low.mean, high.mean, low.deviation):
+            sites.append(site)
+    return sites
+
+
+def report_constants(name: str, columns: BySite, conflict: Note) -> list[float]:
+    """Report sites that have one value where others have many, such as a cholesterol of 0 for "not measured".
+
+    Return the value of each report.
+    """
     all_sums = [column.sums[0] for column in columns.values() if _has_single_numbers(column)]
     varying = [sums for sums in all_sums if moments([sums])[1]]
     sites = defaultdict[tuple[float, str], list[str]](list)
@@ -99,6 +128,7 @@ def report_constants(name: str, columns: BySite, conflict: Note) -> None:
             sites[mean, rows].append(site)
     for (mean, rows), names in sites.items():
         conflict(f"{name} is {mean:g} in {rows} of {listed(names)}")
+    return [mean for mean, _ in sites]
 
 
 def _scales_by_site(columns: BySite) -> dict[str, _Scale]:

@@ -101,15 +101,21 @@ class TableSum(FitSum):
     """The total of a round of a linear or additive model."""
 
     def _solve(self, total: Floats, parent: bytes, absent: Sequence[str], before: bytes | None) -> Solved:
+        from fedbus.statistics.fits.model import read_model
         from fedbus.statistics.fits.run_fit import fit_of
-        from fedbus.statistics.fits.site_notes import with_site_notes, with_warnings
+        from fedbus.statistics.fits.site_notes import with_site_notes, with_title_for_sites, with_warnings
         from fedbus.statistics.fits.site_readers import label_conflicts, on_guessing_sites, on_other_labels
+        from fedbus.statistics.studies.differences import differences_among
 
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
         all_answers = self._answers
         if conflicts := label_conflicts(all_answers, in_plan=False):
             raise FitFailedError(next(iter(conflicts.values())))
+        names = [variable.name for variable in read_model(parent).formula.variables]
+        for doubt in differences_among(names, filter(None, all_answers.values())):
+            if doubt.stops:
+                raise FitFailedError(doubt.refusal(in_plan=False))
         fit = fit_of(self._config, filter(None, all_answers.values()))
         with np.errstate(all="raise", under="ignore"):
             solved = fit.solve(total, parent, absent)
@@ -117,5 +123,7 @@ class TableSum(FitSum):
             return solved
         answers = {site: all_answers.get(site) for site in self._config.sites if site not in absent}
         result = solved.result if self._config.row_epsilon else with_site_notes(solved.result, answers)
+        if len(answers) > 1:
+            result = with_title_for_sites(result, read_model(solved.model))
         warnings = [*on_guessing_sites(answers), *on_other_labels(answers, {}), *self._start_warnings]
         return solved._replace(result=with_warnings(result, warnings))

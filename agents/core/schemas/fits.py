@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, Final, Literal, get_args
 
 from pydantic import Field
@@ -50,6 +51,7 @@ CONCORDANCE = "concordance"
 MAX_REMARKS = 60
 """Most remarks of one site, so that its join stays within the gateway's limit. Its own screen lists all."""
 MAX_REMARKED_ANALYSES = 100
+MAX_REMARKED_CODES = 20
 MAX_CODED_LABELS = 500
 """Most columns with value labels in a join, and most labels of each."""
 REMARKED_NAME = 50
@@ -164,13 +166,14 @@ class RowsDescription(Frozen):
 
 
 class Remark(Frozen):
-    """A site's remark on its rows, for the analyst. It quotes no cell."""
+    """A site's remark on its rows, for the analyst. It quotes no rare cell."""
 
     kind: RemarkKind = Field(
         description="rare_values, rare_class, few_events, few_rows, outliers: small cells; "
         "misfits: invalid values; "
-        "missing_misfits: those that count as missing; mostly_gaps: most rows lack a value; codes: a number that "
-        "seems to mean missing; repeated: persons with several rows. Only for a plan: small_cells, rare_words: small "
+        "missing_misfits: those that count as missing; mostly_gaps: most rows lack a value; codes: in earlier runs, "
+        "a number that seems to mean missing; "
+        "repeated: persons with several rows. Only for a plan: small_cells, rare_words: small "
         "cells; close_subsets, earlier_subsets: nearly equal sets of rows; missing_column, unfit, kept_scores: other "
         "refusals; may_be_unlisted: rare words, which the plan may lack"
     )
@@ -180,6 +183,9 @@ class Remark(Frozen):
         (), "the indices of the plan's analyses that it concerns", max_length=MAX_REMARKED_ANALYSES
     )
     question: Question | None = optional(None, "with misfits or unfit: why the cells allow two readings")
+    codes: tuple[Loss, ...] = optional(
+        (), "with the question codes: those that at least the minimum of persons have", max_length=MAX_REMARKED_CODES
+    )
 
     def cause(self, minimum: int, *, counts_persons: bool = False) -> str:
         """Return an obstacle in words."""
@@ -189,7 +195,18 @@ class Remark(Frozen):
 
     def answer(self, *, in_plan: bool) -> str:
         """Return how the analyst settles the question, or an empty text if there is none."""
-        return WORDINGS[self.question].answer(self.column, in_plan=in_plan) if self.question else ""
+        return WORDINGS[self.question].answer(self.column, self.codes, in_plan=in_plan) if self.question else ""
+
+
+def answers_to(remarks: Iterable[Remark], *, in_plan: bool) -> list[str]:
+    """Return one answer to each question about a column, with the codes of all sites."""
+    merged: dict[tuple[str, Question], Remark] = {}
+    for remark in remarks:
+        if remark.question:
+            earlier = merged.get((remark.column, remark.question), remark)
+            codes = tuple(sorted({*earlier.codes, *remark.codes}))
+            merged[remark.column, remark.question] = remark.model_copy(update={"codes": codes})
+    return [*dict.fromkeys(remark.answer(in_plan=in_plan) for remark in merged.values())]
 
 
 class CodedLabels(Frozen):
@@ -207,7 +224,7 @@ Code = Annotated[int, Field(ge=-LARGEST_CODE, le=LARGEST_CODE)]
 class ColumnOutline(Frozen):
     """Enough about a site's column to notice other codes or units. Under masks, it has only the codes."""
 
-    column: int = Field(ge=0, lt=10_000, description="index among the plan's columns")
+    column: int = Field(ge=0, lt=10_000, description="index among the plan's columns, or the fit's variables")
     codes: tuple[Code, ...] = optional((), "its frequent values, if all are small", max_length=2 * LARGEST_CODE + 1)
     spread: Literal["constant", "uneven", "even"] | None = optional(
         None, "whether one value has nearly all rows, three quarters, or fewer"
@@ -225,10 +242,14 @@ class FitAnswer(Frozen):
         (), "while the site waits: the names of the plan's analyses", max_length=MAX_REMARKED_ANALYSES
     )
     has_approved_small_cells: bool = optional(False, "for a plan: true if its operator has approved small cells")
-    outlines: tuple[ColumnOutline, ...] = optional((), "for a plan: its columns", max_length=MAX_OUTLINES)
+    outlines: tuple[ColumnOutline, ...] = optional(
+        (), "for a plan or a linear model: its columns", max_length=MAX_OUTLINES
+    )
     guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
     counts_persons: bool = optional(False, "true if its persons have several rows, so that its minimum counts them")
     asks: bool = optional(False, "true unless the site's version guesses at cells that allow two readings")
+    stops_for_doubts: bool = optional(False, "true unless its version only warns of doubts, and shares the intercept")
+    has_clusters: bool = optional(False, "true if so many rows repeat a person that a linear fit clusters its errors")
     labels: tuple[CodedLabels, ...] = optional((), "for comparing the sites' codes", max_length=MAX_CODED_LABELS)
 
 

@@ -17,8 +17,9 @@ columns of the design matrix for one covariate, and the *basis* is the intercept
 The files by subject:
 
 - The model: ``formula.py``, ``basis.py``, ``model.py``, and the likelihoods in ``families/``.
-- The sums: ``contributor.py``, ``description.py``, ``derivatives.py``, ``row_terms.py``, ``risk_sets.py``,
-  ``row_support.py``.
+- The sums: ``contributor.py``, ``description.py``, ``step_sums.py``, ``derivatives.py``, ``row_terms.py``,
+  ``risk_sets.py``, ``row_support.py``.
+- Rows that are not independent: ``site_intercepts.py``, ``clusters.py``.
 - Solving: ``linear.py``, ``additive.py``, ``newton.py``, ``knots.py``, ``smoothing.py``.
 - The result: ``effects.py``, ``notes.py``, ``failures.py``, and for a site's scores ``local.py``.
 - A minimum of rows for the total: ``shared_minimum.py``, ``total_counts.py``, ``merging_additive.py``.

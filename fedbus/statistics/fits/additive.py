@@ -23,6 +23,7 @@ from fedbus.statistics.fits.knots import grid_of, knots_of
 from fedbus.statistics.fits.model import StepOrigin, TableModel
 from fedbus.statistics.fits.newton import NewtonStep, newton_step
 from fedbus.statistics.fits.smoothing import Penalties
+from fedbus.statistics.fits.step_sums import StepTotal
 from fedbus.statistics.fits.table_fit import TableFit
 
 _USUAL_COEFFICIENTS = 600
@@ -131,7 +132,9 @@ class AdditiveFit(TableFit):
 class UnreportedAdditiveFit(AdditiveFit):
     """Finds the same model, but computes no report. The report's intervals need scipy, which sites do not install."""
 
-    def _finished(self, model: TableModel, description: Description, step: NewtonStep, *notes: str) -> Solved:
+    def _finished(
+        self, model: TableModel, description: Description, step: NewtonStep, total: StepTotal, *notes: str
+    ) -> Solved:
         return Solved(model.model_copy(update={"has_converged": True}).to_bytes())
 
 

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from pydantic import Field, NonNegativeInt, PositiveFloat, model_validator
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 from fedbus.statistics.fits.formula import Rows, Variable
 
 MAX_KNOTS = 16
@@ -116,6 +116,7 @@ class Basis(Frozen):
 
     has_intercept: bool
     terms: tuple[Term, ...]
+    has_site_intercepts: bool = optional(False, "whether the slopes are those of a model with an intercept per site")
 
     @property
     def width(self) -> int:

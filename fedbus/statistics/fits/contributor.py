@@ -10,11 +10,11 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.data.person_counts import Persons
 from fedbus.statistics.fits.description import Description, Totals, VariableSums
-from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Rows
 from fedbus.statistics.fits.knots import counts_on, grid_of
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.step_sums import derivatives_of, packed_step
 
 
 class Contributor:
@@ -44,8 +44,8 @@ class Contributor:
             # The first model has no design columns yet. The server chooses them from the pooled descriptions.
             return self.description.packed()
         # Only a site's rules need the ``Support``, so it is dropped.
-        derivatives = family_of(model.formula).derivatives(self.rows, model.basis, model.vector, Support())
-        return np.append(self.description.packed(), derivatives.packed())
+        derivatives = derivatives_of(self.rows, model.basis, model.vector, Support())
+        return np.append(self.description.packed(), packed_step(self.rows, model, derivatives))
 
     @cached_property
     def description(self) -> Description:

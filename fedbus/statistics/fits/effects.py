@@ -17,11 +17,13 @@ from fedbus.agents.core.learning.algebra import dot, quadratic
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import Effect
 from fedbus.statistics.fits.basis import Basis, Curve, Levels, Slope
+from fedbus.statistics.fits.clusters import cluster_correction, sandwich
 from fedbus.statistics.fits.description import Description
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import MISSING, Formula, Variable
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.newton import NewtonStep
+from fedbus.statistics.fits.step_sums import StepTotal
 
 _UPPER_QUANTILE = 0.975
 _NORMAL_QUANTILE = 1.959963984540054
@@ -83,19 +85,29 @@ class _Student(_Normal):
         return float(2 * self._below(self._freedom, -distance))
 
 
-def effects_of(model: TableModel, description: Description, step: NewtonStep) -> Iterator[Effect]:
+def effects_of(model: TableModel, description: Description, step: NewtonStep, total: StepTotal) -> Iterator[Effect]:
     """Yield the effects of a model after its last Newton step. ``description`` has the counts of the pooled rows."""
     label = model.formula.label
     rows = description.totals.rows
     coefficients = model.vector
     covariance = step.covariance
+    family = family_of(model.formula)
+    # The model's own intercept stands for that of one site.
+    free_rows = rows - (total.sites - 1)
+    residual_freedom = max(1.0, free_rows - step.freedom)
+    if model.is_clustered:
+        correction = cluster_correction(
+            total.persons, rows, residual_freedom, is_least_squares=family.is_least_squares, is_cox=family.is_stratified
+        )
+        covariance = sandwich(covariance, total.score_products() * correction)
     freedom = None
-    if family_of(model.formula).is_least_squares:
+    if family.is_least_squares:
         # Least squares works on the standardised label, so convert back. Coefficient 0 is the intercept.
         coefficients *= label.spread
         coefficients[0] += label.centre
-        covariance = covariance * (step.residual_variance(rows) * label.spread * label.spread)
-        freedom = max(1.0, rows - step.freedom)
+        variance = 1.0 if model.is_clustered else step.residual_variance(free_rows)
+        covariance = covariance * (variance * label.spread * label.spread)
+        freedom = total.persons - 1 if model.is_clustered else residual_freedom
     flags = {index for index, tally in enumerate(description.inputs) if tally.is_flag}
     is_penalised = bool(model.smoothing)
     estimates = Estimates(coefficients, covariance, have_tests=not is_penalised, freedom=freedom)

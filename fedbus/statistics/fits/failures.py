@@ -21,11 +21,10 @@ from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.interface import FitFailedError
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.notes import missing_in_words
+from fedbus.statistics.fits.site_intercepts import NO_INFORMATION
 
 _NOTABLE_SHARE = 1e-3
 """A column takes part in a linear dependence if it adds more than this share of the dependent column's size."""
-_NO_INFORMATION = 1e-6
-"""An entry on the diagonal of the Hessian below this value counts as 0, because it is only a rounding error."""
 
 
 def check_size(formula: Formula, coefficients: int) -> None:
@@ -88,7 +87,7 @@ def constant(tallies: Sequence[VariableSums], description: Description) -> FitFa
 
 def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError:
     """Return the error for a Hessian whose column ``index`` is a combination of the earlier ones."""
-    if model.steps or model.smoothing:
+    if model.origin or model.smoothing:
         # Dependent columns are not the cause: they would have failed the first step, and a smoothing penalty tolerates
         # them. Instead, the model predicts some rows so surely that their weights in the Hessian have vanished.
         return diverging(model, strongest_column(model, model.vector))
@@ -108,7 +107,7 @@ def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError
 
 def partners_of(hessian: Floats, index: int) -> list[int]:
     """Return the earlier columns of which column ``index`` is a linear combination."""
-    if index == 0 or hessian[index, index] < _NO_INFORMATION:
+    if index == 0 or hessian[index, index] < NO_INFORMATION:
         return []
     # Regress the column on the earlier ones. Then compare the size of each contribution with that of the column.
     weights = applied(inverse(hessian[:index, :index]), hessian[index, :index])

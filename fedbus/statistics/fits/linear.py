@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import numpy as np
 
+from fedbus.agents.core.learning.algebra import SingularError, inverse_factor
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.agents.core.schemas.fits import FitAnswer
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.wording import quoted
 from fedbus.statistics.fits import failures
-from fedbus.statistics.fits.basis import Levels, Slope, Term
+from fedbus.statistics.fits.basis import Basis, Levels, Slope, Term
+from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.fits.description import Description, VariableSums
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.interface import FitFailedError
 from fedbus.statistics.fits.model import StepOrigin, TableModel
 from fedbus.statistics.fits.newton import NewtonStep
+from fedbus.statistics.fits.site_intercepts import are_intercepts, terms_within_sites
+from fedbus.statistics.fits.step_sums import StepTotal
 from fedbus.statistics.fits.table_fit import TableFit
 
 _SMALL_GAIN = 1e-6
@@ -29,6 +37,18 @@ class LinearFit(TableFit):
     name = "linear"
     has_curves = False
     is_for_estimates = True
+
+    def __init__(self, *, has_site_intercepts: bool = False, is_clustered: bool = False) -> None:
+        self._has_site_intercepts = has_site_intercepts
+        self._is_clustered = is_clustered
+
+    def at_sites(self, config: RunConfig, answers: Collection[FitAnswer]) -> TableFit:
+        """Adjust for the site unless masks hide its sums, and cluster the errors if persons recur at any site."""
+        can_adjust = config.protection is None and len(config.sites) > 1 and len(answers) > 0
+        return LinearFit(
+            has_site_intercepts=can_adjust and all(answer.stops_for_doubts for answer in answers),
+            is_clustered=any(answer.has_clusters for answer in answers),
+        )
 
     def fewest_coefficients(self, formula: Formula) -> int:
         """Return the number of coefficients that the formula needs, before any rows are known."""
@@ -64,6 +84,32 @@ class LinearFit(TableFit):
             raise failures.too_few_rows(description, f"{description.totals.rows} rows cannot fix {width} coefficients")
         return terms
 
+    def _estimable(self, model: TableModel, description: Description, total: StepTotal) -> TableModel:
+        """Leave out the terms that the sites' intercepts absorb, or else these intercepts if they absorb part of one.
+
+        Raises:
+            FitFailedError: the persons are too few for clustered errors.
+        """
+        basis = total.basis
+        needed = max(FEWEST_CLUSTERS, len(model.coefficients) + 1)
+        if model.is_clustered and total.persons < needed:
+            raise FitFailedError(
+                f"persons have several rows, and their clustered errors need {needed} persons; leave columns out, or "
+                "add sites"
+            )
+        if not basis.has_site_intercepts:
+            return model
+        terms = tuple(terms_within_sites(total.sent, basis))
+        if terms and terms != basis.terms:
+            return _with_basis(model, basis.model_copy(update={"terms": terms}))
+        slopes = np.flatnonzero(~are_intercepts(basis, len(model.coefficients)))
+        dependent = _first_dependent(total.sent.hessian[np.ix_(slopes, slopes)]) if terms else 0
+        if dependent is None:
+            return model
+        term = next(term for term, span in basis.spans() if slopes[dependent] % basis.width < span.stop)
+        model = model.model_copy(update={"follows_site": model.formula.inputs[term.input].name})
+        return _with_basis(model, Basis(has_intercept=True, terms=tuple(self._terms(description))))
+
     def _allowance(self, step: NewtonStep) -> Floats:
         return step.inflation
 
@@ -72,6 +118,22 @@ class LinearFit(TableFit):
 
     def _has_converged(self, model: TableModel, step: NewtonStep) -> bool:
         return step.gain < _SMALL_GAIN and bool(np.abs(step.change).max() < _SMALL_MOVE)
+
+
+def _first_dependent(hessian: Floats) -> int | None:
+    """Return the first column that follows from the earlier ones, if any does."""
+    try:
+        inverse_factor(hessian)
+    except SingularError as error:
+        return error.index
+    return None
+
+
+def _with_basis(model: TableModel, basis: Basis) -> TableModel:
+    """Return a first model, whose slopes are all 0, with other terms."""
+    coefficients = np.zeros((model.formula.outputs, basis.width))
+    coefficients[:, 0] = model.vector.reshape(len(coefficients), -1)[:, 0]
+    return model.model_copy(update={"basis": basis}).with_vector(coefficients.ravel())
 
 
 def _term(index: int, tally: VariableSums, formula: Formula) -> Term:

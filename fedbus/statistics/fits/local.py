@@ -7,6 +7,9 @@ have resulted without those (``without_held_out``). The model of the site's rows
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
@@ -17,6 +20,8 @@ from fedbus.statistics.fits.formula import Rows
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.site_intercepts import are_intercepts, of_slopes
+from fedbus.statistics.fits.step_sums import derivatives_of
 
 _MOST_PASSES = 50
 """Most Newton steps of a refit. Far fewer are usual, so this only ends one that does not converge."""
@@ -32,7 +37,7 @@ def derivatives_at(model: TableModel, coefficients: Floats, rows: Rows) -> Deriv
     """Return the sums of rows at these coefficients."""
     assert model.basis is not None
     # The ``Support`` matters only for sums that leave the site, so it is discarded.
-    return family_of(model.formula).derivatives(rows, model.basis, coefficients, Support())
+    return derivatives_of(rows, model.basis, coefficients, Support())
 
 
 def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: Derivatives) -> TableModel:
@@ -47,23 +52,39 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
     origin = np.array(model.origin.coefficients)
     others = Derivatives.unpacked(np.array(model.origin.derivatives), len(origin)) - sent
     others += _ridge(_RIDGE_WITH_OTHERS, origin)
-    if family_of(model.formula).is_stratified:
-        # The rows of a risk set depend on each other, so their sums cannot be subtracted.
+    basis = model.basis
+    assert basis is not None
+    if family_of(model.formula).is_stratified or basis.has_site_intercepts:
+        # Rows that share a risk set or an intercept depend on each other, so their sums cannot be subtracted.
         own = derivatives_at(model, origin, training)
     else:
         # The held-out rows are fewer than the training rows, so subtracting them is faster.
         own = sent - derivatives_at(model, origin, held_out)
     # A model that has not converged is one step away from its origin, so its counterpart takes only one step too.
     passes = _MOST_PASSES if model.has_converged else 0
-    return _refitted(model, training, origin, own, others, passes)
+    own_at = partial(derivatives_at, model, rows=training)
+    if not basis.has_site_intercepts:
+        return model.with_vector(_refitted(own_at, origin, own, others, passes))
+    first_sums = of_slopes(own, basis), of_slopes(others, basis)
+    refitted = _refitted(lambda coefficients: of_slopes(own_at(coefficients), basis), origin, *first_sums, passes)
+    # The common intercepts follow the slopes.
+    is_intercept = are_intercepts(basis, len(origin))
+    total = _moved(own + others, refitted - origin)
+    refitted[is_intercept] += np.linalg.solve(
+        total.hessian[np.ix_(is_intercept, is_intercept)], total.gradient[is_intercept]
+    )
+    return model.with_vector(refitted)
 
 
 def fitted_alone(model: TableModel, training: Rows) -> TableModel:
     """Return the same kind of model for these rows alone. Raise FitFailedError if they allow none."""
     if fit_named(model.fit).is_for_estimates:
         # This is the linear model. Its optimum does not depend on the start, and the pooled coefficients are near it.
-        own = derivatives_at(model, model.vector, training)
-        return _refitted(model, training, model.vector, own, _ridge(_RIDGE_ALONE, model.vector), _MOST_PASSES)
+        assert model.basis is not None
+        alone = model.model_copy(update={"basis": model.basis.model_copy(update={"has_site_intercepts": False})})
+        own_at = partial(derivatives_at, alone, rows=training)
+        ridge = _ridge(_RIDGE_ALONE, model.vector)
+        return alone.with_vector(_refitted(own_at, model.vector, own_at(model.vector), ridge, _MOST_PASSES))
     # The additive model chooses its knots and penalties from the rows. So repeat all its rounds with this site only.
     fit = UnreportedAdditiveFit()
     contributor = fit.contributor_of(training)
@@ -80,13 +101,14 @@ def _ridge(weight: float, coefficients: Floats) -> Derivatives:
 
 
 def _refitted(
-    model: TableModel, rows: Rows, origin: Floats, own: Derivatives, fixed: Derivatives, passes: int
-) -> TableModel:
+    own_at: Callable[[Floats], Derivatives], origin: Floats, own: Derivatives, fixed: Derivatives, passes: int
+) -> Floats:
     """Minimise the deviance of the rows plus a quadratic function, by Newton steps that are halved if they overshoot.
 
     The quadratic function stands for the ridge penalty and for the rows of any other sites.
 
     Args:
+        own_at: returns the derivatives of the rows at some coefficients.
         origin: the coefficients to start from.
         own, fixed: the derivatives there, of the rows and of the quadratic function.
         passes: the most passes over the rows. One last step follows without a pass, even if this is 0.
@@ -98,14 +120,14 @@ def _refitted(
         # The deviance is -2 times the log-likelihood, so this product is its expected decrease in a Newton step.
         if best.gradient @ step < _SMALL_GAIN:
             break
-        tried = derivatives_at(model, origin + offset + step, rows) + _moved(fixed, offset + step)
+        tried = own_at(origin + offset + step) + _moved(fixed, offset + step)
         if tried.deviance <= best.deviance:
             offset += step
             best = tried
             step = np.linalg.solve(best.hessian, best.gradient)
         else:
             step /= 2
-    return model.with_vector(origin + offset + step)
+    return np.asarray(origin + offset + step)
 
 
 def _moved(quadratic: Derivatives, offset: Floats) -> Derivatives:

@@ -19,6 +19,7 @@ from fedbus.statistics.fits.knots import grid_of
 from fedbus.statistics.fits.model import CountedPersons, TableModel
 from fedbus.statistics.fits.newton import NewtonStep
 from fedbus.statistics.fits.row_support import ROWS_PER_PARAMETER
+from fedbus.statistics.fits.step_sums import StepTotal
 
 
 class LevelMerge(NamedTuple):
@@ -96,8 +97,10 @@ class MergingAdditiveFit(AdditiveFit):
         others = tuple(level for level in term.levels if level != merge.host)
         return Levels(input=term.input, levels=others, reference=merge.host)
 
-    def _finished(self, model: TableModel, description: Description, step: NewtonStep, *notes: str) -> Solved:
-        return super()._finished(model, self._merged(description), step, *notes)
+    def _finished(
+        self, model: TableModel, description: Description, step: NewtonStep, total: StepTotal, *notes: str
+    ) -> Solved:
+        return super()._finished(model, self._merged(description), step, total, *notes)
 
     def _merged(self, description: Description) -> Description:
         """Return the description as if the rare values of the inputs had joined others."""

@@ -63,6 +63,8 @@ class TableModel(Frozen):
         has_converged: whether the model is the result.
         is_counted: whether the total of a fit with a shared minimum was counted, and has enough rows in each cell.
         persons: what that count has found, if a site has persons with several rows.
+        is_clustered: whether the standard errors allow for persons with several rows.
+        follows_site: the column because of which the sites cannot have intercepts of their own.
         noisy: the state of a fit with noise, with its intermediate coefficients. Only its last model has a basis.
     """
 
@@ -83,6 +85,8 @@ class TableModel(Frozen):
     has_converged: bool = False
     is_counted: bool = Field(default=False, exclude_if=lambda is_counted: not is_counted)
     persons: CountedPersons | None = Field(default=None, exclude_if=lambda persons: persons is None)
+    is_clustered: bool = Field(default=False, exclude_if=lambda is_clustered: not is_clustered)
+    follows_site: str = Field(default="", exclude_if=lambda column: not column)
     noisy: NoisyState | None = Field(default=None, exclude_if=lambda state: state is None)
 
     @model_validator(mode="after")
@@ -98,6 +102,10 @@ class TableModel(Frozen):
             return self
         if not 0 < len(self.coefficients) == self.basis.width * self.formula.outputs:
             raise ValueError("the basis has another number of coefficients")
+        if self.fit != "linear" and (self.is_clustered or self.basis.has_site_intercepts):
+            raise ValueError("only a linear model has clusters, or an intercept for each site")
+        if self.basis.has_site_intercepts and (self.formula.event or not self.basis.has_intercept):
+            raise ValueError("the sites' intercepts need a common one")
         numeric_term = Slope if self.fit == "linear" else Curve
         allowed_terms = {
             index: Levels if variable.levels else numeric_term for index, variable in enumerate(self.formula.inputs)

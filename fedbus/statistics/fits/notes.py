@@ -6,14 +6,27 @@ from collections.abc import Iterator
 
 from fedbus.agents.core.schemas.fits import WARNING
 from fedbus.data.wording import number_of, quoted, some_of
+from fedbus.statistics.fits.clusters import ENOUGH_CLUSTERS
 from fedbus.statistics.fits.description import Description, VariableSums
 from fedbus.statistics.fits.model import TableModel
+from fedbus.statistics.fits.step_sums import StepTotal
 
 _SHOWN_NAMES = 20
 """Most columns or sites that a sentence names. It counts the others."""
 
 
-def notes_on(model: TableModel, description: Description) -> Iterator[str]:
+def methods_of(model: TableModel, total: StepTotal) -> Iterator[str]:
+    """Yield the sentences on the sites' intercepts and on clustered errors."""
+    if total.basis.has_site_intercepts:
+        yield (
+            "Each site has a fixed intercept of its own. Predictions and scores use a common intercept instead, with "
+            "which the mean prediction of all rows equals their mean outcome."
+        )
+    if model.is_clustered:
+        yield f"Standard errors are clustered by person ({total.persons:,} clusters), with the sandwich estimator."
+
+
+def notes_on(model: TableModel, description: Description, persons: int) -> Iterator[str]:
     """Yield a note for each way in which the result differs from a fit of all pooled rows."""
     assert model.basis is not None
     totals = description.totals
@@ -38,7 +51,15 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
     used = {term.input for term in model.basis.terms}
     unused = [variable.name for index, variable in enumerate(model.formula.inputs) if index not in used]
     if unused:
-        yield f"The model leaves out columns that are constant or nearly so: {some_of(unused, _SHOWN_NAMES)}."
+        constant = "constant within each site" if model.basis.has_site_intercepts else "constant or nearly so"
+        yield f"The model leaves out columns that are {constant}: {some_of(unused, _SHOWN_NAMES)}."
+    if model.follows_site:
+        yield (
+            f"The sites have no intercepts of their own, because {quoted(model.follows_site)} partly follows from the "
+            "site. To adjust for the site instead, delete that column from the schema."
+        )
+    if model.is_clustered and persons < ENOUGH_CLUSTERS:
+        yield f"With only {persons} clusters, the intervals may be too narrow."
 
 
 def _empty_categories(description: Description) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import NamedTuple
 
 import numpy as np
@@ -10,6 +11,11 @@ from fedbus.agents.core.learning.integer_sums import Floats
 
 _LARGEST_LOG_MEAN = 45.0
 """No count is that large. The limit keeps the sums of a step that has overshot small enough to be sent."""
+_MOST_INTERCEPT_STEPS = 100
+_LAST_INTERCEPT_MOVE = 1e-7
+"""After a Newton step of this length, the error is about its square."""
+_LOGIT_OF_NO_ROW = -200.0
+"""Stands for minus infinity."""
 
 
 class RowTerms(NamedTuple):
@@ -43,6 +49,46 @@ def logistic_terms(predictors: Floats, labels: Floats) -> RowTerms:
     probabilities = np.exp(logs[1:])
     deviance = -2 * float((logs * is_label).sum())
     return RowTerms(deviance, probabilities, is_label[1:] - probabilities, probabilities * (1 - probabilities))
+
+
+def logistic_intercept(predictors: Floats, outcomes: Floats) -> float:
+    """Return the intercept with which the residuals of flags [n] add up to 0. Both 0 and 1 must occur.
+
+    It takes Newton's steps, and bisects if one leaves the interval that must contain the intercept.
+    """
+    events = outcomes.sum()
+    log_odds = math.log(events / (len(outcomes) - events))
+    low, high = log_odds - predictors.max(), log_odds - predictors.min()
+    intercept = log_odds - predictors.mean()
+    for _ in range(_MOST_INTERCEPT_STEPS):
+        terms = logistic_terms(predictors[None] + intercept, outcomes)
+        move = terms.residuals.sum() / terms.weights.sum()
+        if abs(move) < _LAST_INTERCEPT_MOVE:
+            return float(intercept + move)
+        low, high = (intercept, high) if move > 0 else (low, intercept)
+        intercept += move
+        if not low < intercept < high:
+            intercept = (low + high) / 2
+    return float(intercept)
+
+
+def class_intercepts(predictors: Floats, labels: Floats) -> Floats:
+    """Return such intercepts for the predictors [classes - 1, n]. A class without rows gets the probability 0."""
+    logits = logits_of(predictors)
+    present = np.unique(labels).astype(np.int64)
+    shifts = np.full(len(logits), _LOGIT_OF_NO_ROW)
+    shifts[present] = 0
+    # Each class is solved against all others in turn. With two classes, one solution settles both.
+    are_two = len(present) <= 2
+    for _ in range(1 if are_two else _MOST_INTERCEPT_STEPS):
+        before = shifts.copy()
+        for index in present[1:] if are_two else present:
+            others = present[present != index]
+            of_others = np.logaddexp.reduce(logits[others] + shifts[others, None])
+            shifts[index] = logistic_intercept(logits[index] - of_others, (labels == index).astype(np.float64))
+        if np.abs(shifts - before).max() < _LAST_INTERCEPT_MOVE:
+            break
+    return np.asarray(shifts[1:] - shifts[0])
 
 
 def logits_of(predictors: Floats) -> Floats:

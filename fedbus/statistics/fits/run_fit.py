@@ -15,4 +15,6 @@ from fedbus.statistics.fits.table_fit import TableFit
 def fit_of(config: RunConfig, answers: Iterable[FitAnswer] = ()) -> NoisyFit | SharedMinimumFit | TableFit:
     """Return the fit with noise, with a minimum for the total, or else the plain one."""
     assert config.table_fit is not None
-    return noisy_fit_of(config) or shared_minimum_fit_of(config, [*answers]) or fit_named(config.table_fit)
+    answers = [*answers]
+    plain = fit_named(config.table_fit).at_sites(config, answers)
+    return noisy_fit_of(config) or shared_minimum_fit_of(config, answers) or plain

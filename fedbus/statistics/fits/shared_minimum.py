@@ -101,7 +101,7 @@ def shared_minimum_fit_of(config: RunConfig, answers: Collection[FitAnswer] = ()
     minimum = config.share_min_count
     if config.table_fit is None or minimum is None:
         return None
-    exact = fit_named(config.table_fit)
+    exact = fit_named(config.table_fit).at_sites(config, answers)
     counts_persons = any(answer.counts_persons for answer in answers)
     if not exact.is_for_estimates:
         return SharedMinimumFit(MergingAdditiveFit(minimum), minimum, counts_persons=counts_persons)

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
+from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.site_readers import UPGRADE
 
 _SHOWN_NAMES = 20
@@ -34,6 +35,15 @@ def with_warnings(result: FitResult, warnings: Iterable[str]) -> FitResult:
     return result.model_copy(update={"notes": tuple(notes)})
 
 
+def with_title_for_sites(result: FitResult, model: TableModel) -> FitResult:
+    """Return the result of several sites with a title that says so if a linear model ignores the site."""
+    basis = model.basis
+    # A model without an intercept is stratified by site.
+    if model.fit != "linear" or basis is None or basis.has_site_intercepts or not basis.has_intercept:
+        return result
+    return result.model_copy(update={"title": f"{result.title}, not adjusted for the site"})
+
+
 def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
     """Name the sites of an earlier version, within the warning about the rules if there is one."""
     if not outdated:
@@ -52,17 +62,13 @@ def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
 
 
 def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
-    if codes := remarks["codes"]:
-        yield (
-            f"{WARNING}A number such as 999 or 9 seems to mean 'missing' in {remarked_columns(codes)}, and the fit has "
-            "used it as a value. The site's log names it. Add it to the column's gap_codes in the schema."
-        )
     if repeated := remarks["repeated"]:
         inputs = [remark for remark in repeated if remark.column]
         remove = f" Remove their number from the schema: {remarked_columns(inputs)}." if inputs else ""
         yield (
-            f"{WARNING}Persons have several rows at {number_of(len(repeated), 'sites')}. The fit treats rows as "
-            f"independent, so its intervals and p-values may be far too small. Use one row for each person.{remove}"
+            f"{WARNING}A column's values recur like those of persons at {number_of(len(repeated), 'sites')}, whose log "
+            "names it. If they are persons, the intervals may be far too small: the site then has to give that column "
+            f"a name such as patient_id.{remove}"
         )
     if invalid_values := remarks["missing_misfits"]:
         yield f"Values that are invalid under the schema count as missing: {remarked_columns(invalid_values)}."

@@ -6,6 +6,8 @@ derivatives. ``rows.labels`` are the times.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
@@ -29,6 +31,19 @@ def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Sup
     likelihood = PartialLikelihood(sets, predictors[0])
     support.add(likelihood.expected_events[None], predictors[:, sets.order], rows.persons[sets.order])
     return likelihood.derivatives(lambda block: basis.design(rows[block]), basis.width)
+
+
+def cox_scores(rows: Rows, basis: Basis, coefficients: Floats) -> Iterator[Floats]:
+    """Yield for each coefficient the rows' score residuals."""
+    if not rows.outcome(EVENT).any():
+        yield from np.zeros((basis.width, len(rows)))
+        return
+    design = basis.design(rows)
+    sets = RiskSets(rows.labels, rows.outcome(EVENT), np.arange(len(rows)))
+    likelihood = PartialLikelihood(sets, coefficients @ design)
+    positions = sets.order.argsort()
+    for column in design:
+        yield likelihood.score_residuals(column)[positions]
 
 
 def horizon_of(formula: Formula) -> float:

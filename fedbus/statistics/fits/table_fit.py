@@ -7,7 +7,7 @@ chooses the terms. In each later round, they also send the gradient and the Hess
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,11 +15,12 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.algebra import SingularError, quadratic
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.threads import one_thread
-from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitName, FitResult
+from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitAnswer, FitName, FitResult
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.statistics.fits import failures
 from fedbus.statistics.fits.basis import Basis, Term
 from fedbus.statistics.fits.contributor import Contributor
-from fedbus.statistics.fits.derivatives import Derivatives, packed_length
+from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description, description_length
 from fedbus.statistics.fits.effects import effects_of
 from fedbus.statistics.fits.families import family_of
@@ -27,7 +28,8 @@ from fedbus.statistics.fits.formula import Formula, Rows
 from fedbus.statistics.fits.interface import Fit, FitFailedError, Solved
 from fedbus.statistics.fits.model import StepOrigin, TableModel, read_model
 from fedbus.statistics.fits.newton import NewtonStep, newton_step
-from fedbus.statistics.fits.notes import notes_on
+from fedbus.statistics.fits.notes import methods_of, notes_on
+from fedbus.statistics.fits.step_sums import StepTotal, step_length
 
 _WORSE = 1 + 1e-6
 """A step has overshot if it multiplies the penalised deviance by more. Less can be rounding."""
@@ -48,6 +50,12 @@ class TableFit(Fit[Contributor]):
     name: FitName
     has_curves: bool
     is_for_estimates: bool
+    _has_site_intercepts = False
+    _is_clustered = False
+
+    def at_sites(self, config: RunConfig, answers: Collection[FitAnswer]) -> TableFit:
+        """Return the fit for a run whose sites have given these answers."""
+        return self
 
     @abstractmethod
     def fewest_coefficients(self, formula: Formula) -> int:
@@ -76,6 +84,10 @@ class TableFit(Fit[Contributor]):
     def _settles(self, model: TableModel) -> bool:
         """Return whether the model after this step is good enough, although the fit has not converged."""
         return False
+
+    def _estimable(self, model: TableModel, description: Description, total: StepTotal) -> TableModel:
+        """Return a model without steps, or a simpler one if its first sums show that the rows cannot determine it."""
+        return model
 
     def _smoothed(self, model: TableModel, sums: Derivatives, rows: int) -> TableModel:
         """Return the model with the weights of its penalties for the next step."""
@@ -122,20 +134,16 @@ class TableFit(Fit[Contributor]):
             # Either the rows have changed and the fit begins again, or this is round 1, whose model has no digest.
             first_model = self._begun(parent, description)
             return self.asking_for(first_model)._replace(begins_again=parent.attempt > 0)
-        # The deviance, the gradient and the Hessian follow the description, at the end of the total.
-        size = len(parent.coefficients)
-        sums = Derivatives.unpacked(total[-packed_length(size) :], size)
+        step_total = StepTotal.unpacked(total, parent)
         try:
-            return self._stepped(parent, description, sums)
+            return self._stepped(parent, description, step_total)
         except SingularError as error:
-            raise failures.singular(parent, sums, error.index) from None
+            raise failures.singular(parent, step_total.sent, error.index) from None
 
     def asking_for(self, model: TableModel) -> Solved:
         """Return an unfinished model together with the number of values that each contributor must send for it."""
         length = description_length(model.formula, has_grids=self.has_curves)
-        if model.basis is not None:
-            length += packed_length(len(model.coefficients))
-        return Solved(model.to_bytes(), length)
+        return Solved(model.to_bytes(), length + step_length(model))
 
     def _begun(self, parent: TableModel, description: Description) -> TableModel:
         """Return the first model for these rows, which predicts the same for all of them."""
@@ -143,7 +151,12 @@ class TableFit(Fit[Contributor]):
         if parent.attempt == MAX_ATTEMPTS:
             raise failures.restless()
         failures.check_rows(description)
-        basis = Basis(has_intercept=family_of(formula).has_intercept, terms=tuple(self._terms(description)))
+        has_intercept = family_of(formula).has_intercept
+        basis = Basis(
+            has_intercept=has_intercept,
+            terms=tuple(self._terms(description)),
+            has_site_intercepts=has_intercept and self._has_site_intercepts,
+        )
         if not basis.terms:
             raise FitFailedError("no covariate differs between the rows; add other columns")
         coefficients = np.zeros((formula.outputs, basis.width))
@@ -157,14 +170,15 @@ class TableFit(Fit[Contributor]):
             persons=parent.persons,
             rows_digest=description.digest,
             absent=parent.absent,
+            is_clustered=self._is_clustered,
             basis=basis,
             coefficients=tuple(coefficients.ravel().tolist()),
         )
 
-    def _stepped(self, parent: TableModel, description: Description, sums: Derivatives) -> Solved:
+    def _stepped(self, parent: TableModel, description: Description, total: StepTotal) -> Solved:
         """Return the model after a Newton step. Go back instead if the last one has overshot, or was refused.
 
-        ``sums`` were computed at the coefficients ``parent.vector``.
+        The ``total`` was computed at the coefficients ``parent.vector``.
         """
         model = parent.model_copy(update={"steps": parent.steps + 1})
         if description.totals.refusing:
@@ -173,6 +187,9 @@ class TableFit(Fit[Contributor]):
             if model.origin is None or model.refusals > _MOST_REFUSALS or model.steps >= MAX_STEPS:
                 raise failures.refused(model, description.totals.refusing)
             return self.asking_for(self._stepped_back(model, model.origin))
+        if model.origin is None and (simpler := self._estimable(model, description, total)) is not model:
+            return self.asking_for(simpler)
+        sums = total.derivatives()
         if model.origin and self._has_overshot(model, model.origin, sums):
             return self._continued(model, self._stepped_back(model, model.origin))
 
@@ -180,15 +197,19 @@ class TableFit(Fit[Contributor]):
         step = newton_step(sums, model.vector, self._penalty(model))
         # A fit for estimates also uses the held-out rows, so scores on them would be too good. The model therefore
         # carries the pooled sums. A site subtracts its held-out rows from these, and scores the model that results.
-        shared = sums.packed().tolist() if self.is_for_estimates else []
+        shared = total.sent.packed().tolist() if self.is_for_estimates else []
         origin = StepOrigin(coefficients=model.coefficients, deviance=sums.deviance, derivatives=tuple(shared))
         model = model.model_copy(update={"origin": origin})
-        # For least squares, the deviance is quadratic, so one full Newton step reaches the optimum.
-        if family_of(model.formula).is_least_squares or self._has_converged(model, step):
-            return self._finished(model.with_vector(model.vector + step.change), description, step)
+        # For least squares, one full Newton step reaches the optimum. But clustered errors need the residuals there.
+        is_exact = family_of(model.formula).is_least_squares
+        needs_residuals = model.is_clustered and parent.origin is None
+        if (is_exact and not needs_residuals) or self._has_converged(model, step):
+            return self._finished(model.with_vector(model.vector + step.change), description, step, total)
+        if is_exact:
+            return self._continued(model, model.with_vector(model.vector + step.change))
         moved = model.with_vector(model.vector + step.damped(self._allowance(step)))
         if self._settles(model):
-            return self._finished(moved, description, step, failures.early_end(model))
+            return self._finished(moved, description, step, total, failures.early_end(model))
         return self._continued(model, moved)
 
     def _continued(self, model: TableModel, moved: TableModel) -> Solved:
@@ -204,19 +225,21 @@ class TableFit(Fit[Contributor]):
         after = sums.deviance + quadratic(penalty, model.vector)
         return after > _WORSE * before
 
-    def _finished(self, model: TableModel, description: Description, step: NewtonStep, *notes: str) -> Solved:
+    def _finished(
+        self, model: TableModel, description: Description, step: NewtonStep, total: StepTotal, *notes: str
+    ) -> Solved:
         """Return the final model with its report: the effects of the inputs, and these notes before the usual ones."""
         formula = model.formula
         family = family_of(formula)
         result = FitResult(
             title=f"{self.title(formula)} of {family.outcome_in_words(description)}",
-            method=self._method(description),
+            method=" ".join([self._method(description), *methods_of(model, total)]),
             family=formula.family,
             classes=formula.label.levels,
             ratio=family.ratio,
             predicts=family.titles(formula).predicts,
             description=description.for_report(),
-            effects=tuple(effects_of(model, description, step)),
-            notes=(*notes, *notes_on(model, description)),
+            effects=tuple(effects_of(model, description, step, total)),
+            notes=(*notes, *notes_on(model, description, total.persons)),
         )
         return Solved(model.model_copy(update={"has_converged": True}).to_bytes(), result=result)

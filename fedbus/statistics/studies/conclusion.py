@@ -21,10 +21,8 @@ from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, Stu
 
 _SHOWN_ANALYSES = 10
 _WARNINGS: dict[RemarkKind, str] = {
-    "codes": "A number such as 999 or 9 seems to mean 'missing' in {columns}, and counts as a value in {analyses}. The "
-    "site's log names it. Declare it under [variables], as in missing = [999].",
     "repeated": "Persons have several rows at {sites}, which count as independent in {analyses}. So intervals and "
-    "p-values may be far too small. Give each model a 'cluster', or select one row for each person.",
+    "p-values may be far too small. Select one row for each person.",
     "mostly_gaps": "Most rows have a missing value in {columns}. This concerns {analyses}.",
     "missing_misfits": "Invalid values count as missing in {columns}. This concerns {analyses}.",
 }

@@ -15,21 +15,28 @@ _FAR_SIZES = 3
 
 
 def differences_in(plan: StudyPlan, answers: Iterable[FitAnswer], used: Collection[str]) -> Iterator[ColumnDoubt]:
-    """Yield the gravest doubt about each of the ``used`` columns."""
+    """Yield the gravest doubt about each of the ``used`` columns of a plan."""
+    compared = {column.name for column in plan.columns if "differences" not in column.accept}.intersection(used)
+    doubts = differences_among([column.name for column in plan.columns], answers)
+    return (doubt for doubt in doubts if doubt.column in compared)
+
+
+def differences_among(columns: Sequence[str], answers: Iterable[FitAnswer]) -> Iterator[ColumnDoubt]:
+    """Yield the gravest doubt about each of the columns to whose indices the outlines refer."""
     by_column = defaultdict[int, list[ColumnOutline]](list)
     for answer in answers:
         for outline in answer.outlines:
             by_column[outline.column].append(outline)
-    for index, column in enumerate(plan.columns):
-        outlines = by_column[index] if column.name in used else []
+    for index, name in enumerate(columns):
+        outlines = by_column[index]
         if _have_other_codes(outlines):
-            yield ColumnDoubt("codes", column.name)
+            yield ColumnDoubt("codes", name)
         elif _have_other_units(outlines):
-            yield ColumnDoubt("units", column.name)
+            yield ColumnDoubt("units", name)
         elif _are_reversed(outlines):
-            yield ColumnDoubt("reversed", column.name)
+            yield ColumnDoubt("reversed", name)
         elif _is_constant_somewhere(outlines):
-            yield ColumnDoubt("constant", column.name)
+            yield ColumnDoubt("constant", name, is_weak=True)
 
 
 def _have_other_codes(outlines: Sequence[ColumnOutline]) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import Literal, NamedTuple
 
+from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.wording import one_line, quoted, some_of
 
 DoubtKind = Literal[
@@ -33,10 +34,8 @@ DoubtKind = Literal[
 """A "settled" doubt has no sentence, because the sites refuse an analysis unless it is unfounded."""
 _UNCHECKED = "Different codes or units could therefore not be ruled out."
 _SENTENCES: dict[DoubtKind, str] = {
-    "units": "The sites may use other units for {columns}, since the numbers differ widely between them. If so, the "
-    "results that depend on these numbers are wrong.",
-    "codes": "The sites seem to use different codes for {columns}. If so, the results that depend on these codes are "
-    "wrong.",
+    "units": "The sites may use other units for {columns}, since the numbers differ widely between them.",
+    "codes": "The sites seem to use different codes for {columns}.",
     "reversed": "The codes of {columns} may be reversed or different at one site: its most frequent value is uncommon "
     "at the others.",
     "constant": "At some site, all or nearly all rows have the same value in {columns}, unlike at other sites. It "
@@ -61,6 +60,15 @@ _SENTENCES: dict[DoubtKind, str] = {
     "withheld": "Some site takes {columns} for an id or free text, and analyses it only if its operator allows that.",
 }
 """The gravest come first."""
+_MAP = 'the site joins again with --map "COLUMN:OLD=NEW" for each value'
+_REMEDIES: dict[DoubtKind, str] = {
+    "units": "the site converts its numbers",
+    "codes": _MAP,
+    "reversed": _MAP,
+    "spellings": _MAP,
+    "constant": "declare that number as missing, or leave the column out",
+}
+"""The doubts that stop an exact fit, unless they are weak."""
 _LONGEST_LIST = 400
 """Characters for the columns of a sentence, and for its sites. With both, it still fits into a finding."""
 
@@ -71,12 +79,28 @@ class ColumnDoubt(NamedTuple):
     Attributes:
         detail: the finding with the sites' names and figures. It is only for the analyst.
         sites: those that were not compared.
+        in_plan, in_schema: the edit that corrects the column if the doubt is founded, if there is one.
+        is_weak: whether sites with different patients often cause it.
     """
 
     kind: DoubtKind
     column: str = ""
     detail: str = ""
     sites: tuple[str, ...] = ()
+    in_plan: str = ""
+    in_schema: str = ""
+    is_weak: bool = False
+
+    @property
+    def stops(self) -> bool:
+        """Whether an exact fit has no result until the analyst has settled it."""
+        return self.kind in _REMEDIES and not self.is_weak
+
+    def refusal(self, *, in_plan: bool) -> str:
+        """Return the finding with both ways to settle it."""
+        finding = f"{self.detail}." if self.detail else next(doubts_in_words([self]))
+        remedy = (self.in_plan if in_plan else self.in_schema) or _REMEDIES[self.kind]
+        return f"{finding} If so, {remedy}. {WORDINGS['differences'].answer(self.column, in_plan=in_plan)}"
 
 
 def doubts_in_words(doubts: Sequence[ColumnDoubt]) -> Iterator[str]:

@@ -21,6 +21,7 @@ Name = Annotated[str, Field(max_length=limits.MAX_NAME)]
 Text = Annotated[str, Field(max_length=limits.MAX_TEXT)]
 Names = Annotated[tuple[Name, ...], Field(max_length=limits.MAX_LEVELS)]
 Duration = Annotated[FiniteFloat, Field(gt=0)]
+Accepted = Literal["codes", "differences"]
 ModelFamily = Literal["gaussian", "binomial", "poisson", "cox"]
 _NAMES_OF_CODES = TypeAdapter(dict[str, str])
 
@@ -33,6 +34,7 @@ class DeclaredColumn(Frozen):
         missing: the numbers and words that stand for a missing value.
         misfits: whether a cell of another type, category or range is unfit or counts as missing.
         merges_spellings: whether words that differ only in case are one category, even where a site would ask.
+        accept: the doubts that the analyst has found to be unfounded.
     """
 
     name: Name
@@ -44,6 +46,7 @@ class DeclaredColumn(Frozen):
     missing: tuple[FiniteFloat | Name, ...] = Field(default=(), max_length=limits.MAX_LISTED_VALUES)
     misfits: Literal["stop", "missing"] = "stop"
     merges_spellings: bool = optional(False, "sites of c3590a83f cannot read a plan that sets it")
+    accept: tuple[Accepted, ...] = optional((), "far numbers that are real, or real differences between the sites")
 
 
 class PlanVariable(Frozen):

@@ -15,6 +15,7 @@ from fedbus.agents.core.schemas.fits import (
     FitAnswer,
     Remark,
     RemarkKind,
+    answers_to,
 )
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -97,7 +98,7 @@ def _from_remarks(analysis: AnyAnalysis, index: int, run: Circumstances) -> Iter
                 remarks.append(remark)
     for cause, sites in sites_by_cause.items():
         yield f"At {some_of(sites, SHOWN_SITES)}, {cause}."
-    yield from (remark.answer(in_plan=True) for remark in remarks if remark.question)
+    yield from answers_to(remarks, in_plan=True)
     kinds = dict.fromkeys(remark.kind for remark in remarks if not remark.question)
     if kinds.keys() & (OBSTACLES.keys() - BEYOND_APPROVAL):
         yield _with_small_cells(run, may_share=BEYOND_TOTAL.isdisjoint(kinds))

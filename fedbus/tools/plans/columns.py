@@ -11,12 +11,10 @@ from collections.abc import Mapping
 from datetime import date
 from typing import Literal
 
-from fedbus.data.sites.codings import other_codings
 from fedbus.data.sites.column_types import guessed_type, with_common_type
 from fedbus.data.sites.merged_spellings import distinct_spellings
 from fedbus.data.sites.noisy_merging import with_estimates
 from fedbus.data.sites.open_points import has_unnamed_values
-from fedbus.data.sites.region_columns import names_regions
 from fedbus.data.sites.summary import SHORT_YEARS
 from fedbus.data.sites.sums import BySite, SiteColumn, by_value, difference, numbers_among, sites_by_value
 from fedbus.data.tables.questions import WORDINGS
@@ -24,7 +22,7 @@ from fedbus.data.tables.spellings import spelling, word_key
 from fedbus.data.wording import listed, quoted
 from fedbus.statistics.studies.expressions import ColumnValue
 from fedbus.statistics.studies.plan import DeclaredColumn
-from fedbus.tools.plans.comparison import codings_in_words, may_be_labels, unlisted_in_words, withheld_in_words
+from fedbus.tools.plans.comparison import may_be_labels, unlisted_in_words, withheld_in_words
 from fedbus.tools.plans.mistakes import MistakeError, nearest
 from fedbus.tools.plans.plan_file import Declaration
 from fedbus.tools.plans.values import Category, Value, are_yes_and_no, code_text, days_of, sorted_as_in_r, truth_of
@@ -77,6 +75,7 @@ class PlanColumn:
             missing=tuple(map(code_text, declaration.missing) if categories else declaration.missing),
             misfits=declaration.misfits,
             merges_spellings=bool(categories) and declaration.spellings == "merge",
+            accept=tuple(dict.fromkeys(declaration.accept)),
         )
         if kind == "number":
             self.value = self._number()
@@ -148,15 +147,7 @@ class PlanColumn:
         kind = _TYPES.get(guessed_type(described)) if described else None
         if kind is None:
             raise MistakeError(f"{self._not_shown('type')}; {advice}")
-        if kind == "number" and (codings := self._other_codings()):
-            raise MistakeError(f"{codings}, or if each code means the same everywhere, {advice}")
         return kind
-
-    def _other_codings(self) -> str:
-        codings = other_codings(self._shown)
-        if not codings or names_regions(self._name, self._shown):
-            return ""
-        return codings_in_words(self._name, codings)
 
     def _unit(self) -> str:
         units = {site: column.unit for site, column in self._by_site.items() if column.unit}

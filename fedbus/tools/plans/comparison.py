@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from fedbus.agents.core.schemas.fits import LARGEST_CODE
+from fedbus.data.checks.far_codes import may_be_code
 from fedbus.data.sites.codings import other_codings, report_reversed
 from fedbus.data.sites.column_types import with_common_type
 from fedbus.data.sites.merged_columns import report_spellings
@@ -15,11 +16,14 @@ from fedbus.data.sites.region_columns import has_region_name, names_regions
 from fedbus.data.sites.remarks import Remarks, sites_that
 from fedbus.data.sites.summary import Summary
 from fedbus.data.sites.sums import BySite, by_value, numbers_among, sites_by_value
-from fedbus.data.sites.units import report_constants, without_other_units
+from fedbus.data.sites.units import in_other_units, report_constants, without_other_units
+from fedbus.data.tables.questions import plan_key
 from fedbus.data.tables.spellings import folded, word_key
-from fedbus.data.wording import Note, listed, quoted
+from fedbus.data.wording import Note, listed, one_line, quoted
 from fedbus.statistics.studies.doubts import ColumnDoubt, DoubtKind, doubts_in_words
 from fedbus.statistics.studies.plan import DeclaredColumn
+from fedbus.statistics.studies.plan_checks import PlanError
+from fedbus.tools.plans.conversions import conversion_line
 from fedbus.tools.plans.values import code_text
 
 _SHOWN_SITES = 20
@@ -62,7 +66,7 @@ class SiteComparison:
 
     def _where_not_shown(self, column: DeclaredColumn, shown: BySite) -> Iterator[ColumnDoubt]:
         # Dates have neither codes nor units.
-        if column.type == "date" or len(self._sites) == 1:
+        if column.type == "date" or len(self._sites) == 1 or "differences" in column.accept:
             return
         if sites := tuple(site for site in self._summaries if site not in shown):
             yield ColumnDoubt("not_shown", column.name, sites=sites)
@@ -81,14 +85,17 @@ class _ComparedColumn:
 
     def doubts(self, *, has_outlines: bool) -> list[ColumnDoubt]:
         self._check_withheld()
+        is_compared = "differences" not in self._column.accept
         if self._column.type == "category":
             self._check_listed()
+            if not is_compared:
+                return self._found
             self._compare_spellings()
             if numbers_among(self._column.categories) and not names_regions(self._name, self.shown):
                 report_reversed(self._name, self.shown, self._as("reversed"))
             return self._found
         self._check_invalid_values()
-        if self._column.type == "date" or not self.shown:
+        if self._column.type == "date" or not self.shown or not is_compared:
             return self._found
         self._compare_single_values()
         if not names_regions(self._name, self.shown):
@@ -97,9 +104,9 @@ class _ComparedColumn:
                 self._compare_numbers(has_outlines=has_outlines)
         return self._found
 
-    def _as(self, kind: DoubtKind) -> Note:
+    def _as(self, kind: DoubtKind, *, is_weak: bool = False) -> Note:
         """Return a receiver of the sentences about one kind of doubt."""
-        return lambda detail: self._found.append(ColumnDoubt(kind, self._name, detail))
+        return lambda detail: self._found.append(ColumnDoubt(kind, self._name, detail, is_weak=is_weak))
 
     def _check_withheld(self) -> None:
         if sites := [site for site, summary in self._by_site.items() if summary.type in ("id", "text")]:
@@ -136,7 +143,7 @@ class _ComparedColumn:
         if len(numbers_among(codes)) == len(codes):
             # Words beside declared numbers are the labels of these codes.
             with_words = {site: summary for site, summary in with_words.items() if summary.type == "number"}
-        report_spellings(self._name, with_words, Remarks(self._as("spellings"), self._as("spellings")))
+        report_spellings(self._name, with_words, Remarks(self._as("spellings"), self._as("spellings", is_weak=True)))
 
     def _compare_single_values(self) -> None:
         """Doubt a rare event with other codes. Unlike a column that names the site, it has cells that are hidden."""
@@ -150,18 +157,45 @@ class _ComparedColumn:
     def _compare_numbers(self, *, has_outlines: bool) -> None:
         name = self._name
         if len({summary.unit for summary in self._by_site.values() if summary.unit}) > 1:
-            self._as("units")(f"{name} has different units; let the sites convert it")
+            self._as("units")(f"{name} has different units")
         if codings := other_codings(self.shown):
-            self._as("codes")(codings_in_words(name, codings))
+            self._as("codes")(f"{name} has different codes ({codings})")
         if self._has_codes_in_sums():
             if len(self.shown) > 1 and self._may_have_unit() and not has_outlines:
                 self._as("units_not_shown")(f"the sums of {name} include its missing codes, so no units are compared")
             return
-        report_constants(name, self.shown, self._as("constant"))
-        without_other_units(name, self.shown, self._as("units"), advice="if so, convert it there and start again")
-        if codes := ", ".join(shown_codes(self._by_site)):
-            advice = f"if that is a code, declare missing = [{codes}]"
-            self._as("far_codes")(f"{name} has {codes}, far from its other values; {advice}")
+        self._compare_constants()
+        self._compare_units(may_name_sites=has_outlines)
+        if shown_codes(self._by_site) and "codes" not in self._column.accept:
+            self._as("far_codes")("")
+
+    def _compare_constants(self) -> None:
+        """Doubt a site with a single value. That is usual for a category, but not for a measurement."""
+        details: list[str] = []
+        constants = report_constants(self._name, self.shown, details.append)
+        is_measured = any(summary.frequent is None for summary in self.shown.values())
+        for detail, constant in zip(details, constants, strict=True):
+            number = code_text(round(constant, 6))
+            doubt = ColumnDoubt(
+                "constant",
+                self._name,
+                f"{detail}, which may mean 'not recorded'",
+                in_plan=f"add under [variables]: {plan_key(self._name)} = {{ missing = [{number}] }}",
+                in_schema=f'add "gap_codes": [{number}] to it in the schema',
+                is_weak=not (is_measured and (number == "0" or may_be_code(float(number)))),
+            )
+            self._found.append(doubt)
+
+    def _compare_units(self, *, may_name_sites: bool) -> None:
+        details: list[str] = []
+        without_other_units(self._name, self.shown, details.append, has_advice=False)
+        odd = {site: self.shown[site] for site in in_other_units(self.shown)}
+        usual = {site: summary for site, summary in self.shown.items() if site not in odd}
+        line = conversion_line(self._name, odd, usual) if odd and may_name_sites else ""
+        in_plan = line and f"check the factor in this line, and add it under [variables]: {line}"
+        self._found += (
+            ColumnDoubt("units", self._name, detail, in_plan=in_plan, is_weak=not odd) for detail in details
+        )
 
     def _may_have_unit(self) -> bool:
         """Return whether some site has other numbers than a few small codes."""
@@ -181,6 +215,21 @@ class _ComparedColumn:
         return False
 
 
+def refusal_for(doubts: Sequence[ColumnDoubt], *, in_plan: bool) -> str:
+    """Return the doubts that stop an exact fit with their ways on, or an empty text."""
+    gravest = {doubt.column: doubt for doubt in reversed(doubts) if doubt.stops}
+    lines = [f"- {one_line(doubt.refusal(in_plan=in_plan))}" for doubt in reversed(gravest.values())]
+    return "\n".join(["the sites may not record these columns alike:", *lines]) if lines else ""
+
+
+def unsettled_in_plan(doubts: Sequence[ColumnDoubt]) -> list[ColumnDoubt]:
+    """Return the doubts that a plan's result has to state. Raise PlanError if one stops the plan."""
+    if refusal := refusal_for(doubts, in_plan=True):
+        raise PlanError(refusal)
+    # The sites refuse an analysis that would compute with such a code.
+    return [doubt for doubt in doubts if doubt.kind != "far_codes"]
+
+
 def details_of(doubts: Sequence[ColumnDoubt]) -> list[str]:
     """Return the doubts in words for the analyst."""
     without_detail = [doubt for doubt in doubts if not doubt.detail]
@@ -195,11 +244,6 @@ def may_be_labels(codes: Sequence[str], unlisted: Sequence[str]) -> bool:
 def unlisted_in_words(name: str, unlisted: Sequence[str]) -> str:
     """Say which words of the summaries a column's categories lack."""
     return f"the sites have {listed(map(quoted, unlisted))} in {name}, which its categories lack"
-
-
-def codings_in_words(name: str, codings: str) -> str:
-    """Say that the sites' codes differ, given the result of ``other_codings``."""
-    return f"{name} has different codes ({codings}); let the sites agree with --map"
 
 
 def withheld_in_words(name: str, sites: Sequence[str]) -> str:

@@ -11,6 +11,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationEr
 
 from fedbus.data.wording import quoted
 from fedbus.statistics.studies.limits import MAX_LEVELS, MAX_LISTED_VALUES, MAX_NAME, MAX_TERMS, MAX_TEXT
+from fedbus.statistics.studies.plan import Accepted
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, nearest
 
 _OTHER_WORDS = {
@@ -90,6 +91,9 @@ class Declaration(Section):
     )
     misfits: Literal["stop", "missing"] = Field("stop", description='"stop" or "missing"')
     spellings: Literal["ask", "merge"] = Field("ask", description='"ask" or "merge"')
+    accept: Annotated[list[Accepted], BeforeValidator(_as_list)] = Field(
+        [], description='["codes"], ["differences"] or both'
+    )
 
 
 class AnalysisSection(Section):

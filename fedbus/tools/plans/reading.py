@@ -16,7 +16,7 @@ from fedbus.statistics.studies.doubts import ColumnDoubt, names_in_words
 from fedbus.statistics.studies.limits import MAX_ANALYSES, MAX_CRITERIA
 from fedbus.statistics.studies.plan import Entry, FlowEntry, PlanVariable, StudyPlan
 from fedbus.statistics.studies.plan_checks import NAME_PART, PlanError, check_entry, check_plan, columns_used
-from fedbus.tools.plans.comparison import SiteComparison, details_of
+from fedbus.tools.plans.comparison import SiteComparison, details_of, unsettled_in_plan
 from fedbus.tools.plans.entries import EntryReader
 from fedbus.tools.plans.formulas import check_varies
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, located, plan_error
@@ -86,6 +86,7 @@ def checked_plan(
             "refused, so list the categories in [variables]"
         )
     doubts = SiteComparison(summaries, sites).doubts(plan.columns, scope.category_names(), has_outlines=not is_masked)
+    doubts = unsettled_in_plan(doubts)
     checked = CheckedPlan(plan, doubts, [*dict.fromkeys(notes)])
     for sentence in (*checked.notes, *details_of(doubts)):
         note(sentence)

@@ -51,6 +51,7 @@ class Scope:
         if len(entries) > MAX_COLUMNS:
             raise MistakeError(f"there are more than {MAX_COLUMNS} variables; delete unused ones", _VARIABLES)
         derived: dict[str, tuple[Node, str]] = {}
+        corrections: dict[str, Node] = {}
         for written, content in entries:
             place = _VARIABLES / written
             name = self._usual(written)
@@ -61,12 +62,20 @@ class Scope:
                 declaration = read_section(Declaration, content, place, mistakes)
                 if declaration.value is None:
                     self._values[name] = self._column(name, declaration)
+                elif self._corrects_column(name, node := parse(declaration.value, place / "value")):
+                    corrections[name] = node
+                    # The summaries have the numbers before their correction.
+                    accept = [*declaration.accept, "differences"]
+                    self._values[name] = self._column(name, declaration.model_copy(update={"accept": accept}))
                 elif declaration.model_fields_set - {"value", "label"}:
                     raise MistakeError("only label can go with value; declare its columns, or use factor(x, levels)")
                 elif name in self._by_name:
                     raise MistakeError(f"{name} is a column already; give the derived variable another name")
                 else:
-                    derived[name] = parse(declaration.value, place / "value"), declaration.label
+                    derived[name] = node, declaration.label
+        for name, node in corrections.items():
+            with mistakes.at(node.place):
+                self._values[name] = replace(self.value(node), label=self._named(name).label)
         self.definitions = {name: node.text for name, (node, _) in derived.items()}
         for name in self._in_order({name: node for name, (node, _) in derived.items()}, mistakes):
             node, label = derived[name]
@@ -74,6 +83,10 @@ class Scope:
                 value = self.value(node)
                 self._count(value.expression)
                 self._values[name] = replace(value, label=label or name)
+
+    def _corrects_column(self, name: str, value: Node) -> bool:
+        """Return whether a value replaces the column of its name, depending on the site."""
+        return name in map(self._usual, value.names()) and f"{SITE}()" in value.text
 
     def has(self, name: str) -> bool:
         """Return whether the plan declares a name, or a summary has it."""

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.real_users import SiteState
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.interface import Objects
 from fedbus.data.sites.open_points import on_centuries
 from fedbus.data.tables.schema import (
@@ -19,7 +21,7 @@ from fedbus.data.tables.schema import (
 )
 from fedbus.statistics.studies.doubts import ColumnDoubt
 from fedbus.statistics.studies.plan import DeclaredColumn
-from fedbus.tools.plans.comparison import SiteComparison
+from fedbus.tools.plans.comparison import SiteComparison, refusal_for
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunObjects, SiteSources
@@ -42,30 +44,38 @@ async def compared_fit(
     summaries = await sent_summaries(states, objects)
     doubts = on_earlier_summaries(states)
     if isinstance(run.sources, SiteSources):
-        doubts += _doubts(run.sources.fields["table"], summaries, run.config.sites)
+        doubts += _doubts(run.sources.fields["table"], summaries, run.config)
         return with_findings(run, as_findings(doubts)), notices_of(doubts)
     dataset = await stored_dataset(run.sources, objects) if isinstance(run.sources, RunObjects) else None
     if dataset is None or dataset.table is None:
         return run, []
-    doubts += _doubts(dataset.table, summaries, run.config.sites)
+    doubts += _doubts(dataset.table, summaries, run.config)
     return await with_stored_findings(run, dataset, as_findings(doubts), objects), notices_of(doubts)
 
 
 def compared_rehearsal(run: PreparedRun, summaries: Mapping[str, bytes]) -> tuple[PreparedRun, list[Notice]]:
     """Return the same for a fit of local files."""
     assert isinstance(run.sources, SiteSources)
-    doubts = _doubts(run.sources.fields["table"], summaries, run.config.sites)
+    doubts = _doubts(run.sources.fields["table"], summaries, run.config)
     return with_findings(run, as_findings(doubts)), notices_of(doubts)
 
 
-def _doubts(schema: TableSchema, summaries: Mapping[str, bytes], sites: Sequence[str]) -> list[ColumnDoubt]:
-    comparison = SiteComparison(usable_summaries(summaries), sites)
+def _doubts(schema: TableSchema, summaries: Mapping[str, bytes], config: RunConfig) -> list[ColumnDoubt]:
+    """Return the warnings. Raise DataMismatchError for a doubt that stops a linear model."""
+    comparison = SiteComparison(usable_summaries(summaries), config.sites)
     _check_centuries(schema, comparison)
+    is_linear = config.table_fit == "linear"
+    is_exact = is_linear and not config.row_epsilon
     columns = [*map(_as_in_plan, (*schema.columns, schema.label, *schema.further_outcomes.values()))]
-    doubts = [*comparison.doubts(columns, {}, has_outlines=False), *_on_missing(columns, comparison)]
-    # Sites report their invalid values themselves, and the analyst's advice about a far code is for a plan.
-    kept = [doubt for doubt in doubts if doubt.kind not in ("settled", "misfits")]
-    return [doubt._replace(detail="") if doubt.kind == "far_codes" else doubt for doubt in kept]
+    doubts = [
+        *comparison.doubts(columns, {}, has_outlines=is_exact and config.protection is None),
+        *_on_missing(columns, comparison),
+    ]
+    if is_linear and (refusal := refusal_for(doubts, in_plan=False)):
+        raise DataMismatchError(refusal)
+    # Sites report their invalid values themselves, and in an exact fit their codes too.
+    of_sites = ("settled", "misfits", "far_codes") if is_exact else ("settled", "misfits")
+    return [doubt for doubt in doubts if doubt.kind not in of_sites]
 
 
 def _check_centuries(schema: TableSchema, comparison: SiteComparison) -> None:
@@ -77,15 +87,13 @@ def _check_centuries(schema: TableSchema, comparison: SiteComparison) -> None:
 
 def _as_in_plan(column: Column | ClassLabel | ContinuousLabel) -> DeclaredColumn:
     # A schema can exceed the limits of a plan, which do not matter for a comparison.
-    declared = DeclaredColumn.model_construct
+    declared = partial(DeclaredColumn.model_construct, name=column.name, accept=column.accept)
     match column:
         case CategoryColumn(categories=categories) | ClassLabel(classes=categories):
-            return declared(name=column.name, type="category", categories=categories)
-        case NumberColumn():
-            return declared(name=column.name, type="number", missing=column.gap_codes)
-        case ContinuousLabel():
-            return declared(name=column.name, type="number")
-    return declared(name=column.name, type=column.type)
+            return declared(type="category", categories=categories)
+        case NumberColumn() | ContinuousLabel():
+            return declared(type="number", missing=column.gap_codes)
+    return declared(type=column.type)
 
 
 def _on_missing(columns: Sequence[DeclaredColumn], comparison: SiteComparison) -> Iterator[ColumnDoubt]:

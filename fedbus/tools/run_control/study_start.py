@@ -29,7 +29,7 @@ from fedbus.statistics.studies.fit import StudyFit
 from fedbus.statistics.studies.model import first_model, read_study
 from fedbus.statistics.studies.plan import StudyPlan
 from fedbus.statistics.studies.plan_checks import PlanError, variables_of
-from fedbus.tools.plans.comparison import SiteComparison
+from fedbus.tools.plans.comparison import SiteComparison, unsettled_in_plan
 from fedbus.tools.plans.reading import checked_plan
 from fedbus.tools.run_control.fit_start import model_file
 from fedbus.tools.run_control.resolving import PreparedRun
@@ -104,7 +104,7 @@ async def adapted_study(
         return run, []
     plan = _earlier_plan(content, run.config)
     comparison = SiteComparison(usable_summaries(await sent_summaries(states, objects)), plan.sites)
-    doubts += comparison.doubts(plan.columns, _category_names(plan), has_outlines=not plan.is_masked)
+    doubts += unsettled_in_plan(comparison.doubts(plan.columns, _category_names(plan), has_outlines=not plan.is_masked))
     findings = as_findings(doubts, warnings_on_plan(await stored_dataset(sources, objects)))
     return replace(run, sources=_sources_of(plan, run.config, findings)), notices_of(doubts)
 

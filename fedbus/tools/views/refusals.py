@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, OBSTACLES, PLAN_ADVICE, FitAnswer, Remark
+from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, OBSTACLES, PLAN_ADVICE, FitAnswer, answers_to
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.wording import and_more, number_of, one_line, quoted, some_of
@@ -96,11 +96,7 @@ def _plan_lines(refusals: Sequence[UserJoined], config: RunConfig, steps: NextCo
     if config.users >= FEWEST_MASKED_SITES and kinds.isdisjoint(BEYOND_TOTAL):
         yield f"- to apply the minimum to the total with secure aggregation, {steps.share.format_map(values)}"
     yield from (f"- {advice}" for kind, advice in PLAN_ADVICE.items() if kind in kinds)
-    yield from (f"- {answer}" for answer in _answers(remarks, in_plan=True))
-
-
-def _answers(remarks: Sequence[Remark], *, in_plan: bool) -> list[str]:
-    return [*dict.fromkeys(remark.answer(in_plan=in_plan) for remark in remarks if remark.question)]
+    yield from (f"- {answer}" for answer in answers_to(remarks, in_plan=True))
 
 
 def _waiting_analyses(answers: Mapping[str, FitAnswer]) -> Iterator[str]:
@@ -136,7 +132,7 @@ def _ways_on(
 ) -> Iterator[str]:
     said = [joined.fit for joined in refusals if joined.fit]
     remarks = [remark for fit in said for remark in fit.remarks]
-    yield from _answers(remarks, in_plan=False)
+    yield from answers_to(remarks, in_plan=False)
     kinds = {remark.kind for remark in remarks if not remark.question} & {*OBSTACLES}
     without_rows = {joined.user for joined in refusals}
     without_rows |= {joined.user for joined in joins if joined.examples == 0}

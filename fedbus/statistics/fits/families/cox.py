@@ -30,6 +30,7 @@ def _have_early_event(rows: Rows) -> Mask:
 
 class _Cox(Family):
     derivatives = staticmethod(survival.cox_derivatives)
+    scores = staticmethod(survival.cox_scores)
 
     def predictions(self, model: TableModel, rows: Rows) -> Floats:
         return model.predictors(rows).ravel()

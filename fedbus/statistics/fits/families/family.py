@@ -24,6 +24,7 @@ from fedbus.statistics.fits.formula import Formula, Rows
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.network_outputs import outputs_and_labels
 from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.row_terms import RowTerms
 
 WALD_TESTS = "Intervals and p-values come from Wald tests."
 
@@ -101,6 +102,10 @@ class Family(ABC):
         Unlike the server's step, this need not give the same bits on every machine, so it may use fast products.
         """
 
+    @abstractmethod
+    def scores(self, rows: Rows, basis: Basis, coefficients: Floats) -> Iterator[Floats]:
+        """Yield for each coefficient the share [n] of each row in its gradient."""
+
     def first_intercepts(self, description: Description) -> list[float]:
         """Return each output's intercept before the first step, with the same bits on every machine."""
         return [0.0]
@@ -141,3 +146,21 @@ class Family(ABC):
     def exported(self, coefficients: Floats, formula: Formula) -> Floats:
         """Convert coefficients [width, outputs] to those of the exported ``output``."""
         return coefficients
+
+
+class RowFamily(Family):
+    """A family in which each row has a likelihood of its own."""
+
+    @abstractmethod
+    def terms(self, predictors: Floats, rows: Rows) -> RowTerms:
+        """Return what the rows add to the likelihood. Like the predictors, its arrays are [outputs, n]."""
+
+    @abstractmethod
+    def own_intercepts(self, predictors: Floats, rows: Rows) -> Floats:
+        """Return what has to be added to each output's predictors, so that its residuals add up to 0."""
+
+    def scores(self, rows: Rows, basis: Basis, coefficients: Floats) -> Iterator[Floats]:
+        """Yield the product of each output's residuals with each column."""
+        design = basis.design(rows)
+        terms = self.terms(coefficients.reshape(-1, basis.width) @ design, rows)
+        return (residuals * column for residuals in terms.residuals for column in design)

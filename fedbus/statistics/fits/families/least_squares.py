@@ -14,14 +14,14 @@ from fedbus.data.wording import quoted
 from fedbus.statistics.fits.basis import Basis
 from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description
-from fedbus.statistics.fits.families.family import ExportedOutput, Family, Titles
+from fedbus.statistics.fits.families.family import ExportedOutput, RowFamily, Titles
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.row_support import Support
-from fedbus.statistics.fits.row_terms import least_squares_terms
+from fedbus.statistics.fits.row_terms import RowTerms, least_squares_terms
 
 
-class _LeastSquares(Family):
+class _LeastSquares(RowFamily):
     def derivatives(self, rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
         total = Derivatives.zeros(len(coefficients))
         for block, design in basis.blocks(rows):
@@ -30,6 +30,13 @@ class _LeastSquares(Family):
             support.add(terms.weights[None], np.zeros((1, len(block))), block.persons)
             total += Derivatives(terms.deviance, design @ terms.residuals, design @ design.T)
         return total
+
+    def terms(self, predictors: Floats, rows: Rows) -> RowTerms:
+        deviance, *arrays = least_squares_terms(predictors[0], rows.formula.label.standardised(rows.labels))
+        return RowTerms(deviance, *(array[None] for array in arrays))
+
+    def own_intercepts(self, predictors: Floats, rows: Rows) -> Floats:
+        return np.asarray(self.terms(predictors, rows).residuals.mean(axis=1))
 
     def predictions(self, model: TableModel, rows: Rows) -> Floats:
         label = rows.formula.label

@@ -18,18 +18,25 @@ from fedbus.data.wording import number_of, quoted
 from fedbus.statistics.fits.basis import Basis
 from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description
-from fedbus.statistics.fits.families.family import WALD_TESTS, ExportedOutput, Family, Titles
+from fedbus.statistics.fits.families.family import WALD_TESTS, ExportedOutput, RowFamily, Titles
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.row_support import Support
-from fedbus.statistics.fits.row_terms import log_probabilities, logistic_terms, logits_of, weighted_squares
+from fedbus.statistics.fits.row_terms import (
+    RowTerms,
+    class_intercepts,
+    log_probabilities,
+    logistic_terms,
+    logits_of,
+    weighted_squares,
+)
 
 
 def _class_counts(rows: Rows) -> Integers:
     return rows.persons.counts(rows.labels.astype(np.int64), len(rows.formula.label.levels))
 
 
-class _Logistic(Family):
+class _Logistic(RowFamily):
     def derivatives(self, rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
         outputs = rows.formula.outputs
         total = Derivatives.zeros(len(coefficients))
@@ -50,6 +57,12 @@ class _Logistic(Family):
                     by_classes[first, :, second] -= weighted_squares(design, weights)
                     by_classes[second, :, first] = by_classes[first, :, second]
         return total
+
+    def terms(self, predictors: Floats, rows: Rows) -> RowTerms:
+        return logistic_terms(predictors, rows.labels)
+
+    def own_intercepts(self, predictors: Floats, rows: Rows) -> Floats:
+        return class_intercepts(predictors, rows.labels)
 
     def first_intercepts(self, description: Description) -> list[float]:
         """Return the log-odds of each class against the first. Half a row more keeps those of an empty class finite."""

@@ -13,12 +13,12 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.newton import NewtonStep, newton_step
 from fedbus.statistics.studies.analysis import StepGuard
 from fedbus.statistics.studies.models.design import DesignColumn, UsedLevels, design_columns
 from fedbus.statistics.studies.models.likelihoods import Evaluation, Likelihood
-from fedbus.statistics.studies.models.reasons import FEWEST_CLUSTERS
 from fedbus.statistics.studies.models.rows import RegressionRows
 from fedbus.statistics.studies.models.state import Scale
 

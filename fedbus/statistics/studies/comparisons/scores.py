@@ -15,6 +15,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
+from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.fits.concordance import pair_counts
 from fedbus.statistics.studies.analysis import StepGuard
 from fedbus.statistics.studies.comparisons.predictions import expected_outcomes, predictor_of
@@ -22,7 +23,6 @@ from fedbus.statistics.studies.expressions import Frame
 from fedbus.statistics.studies.models.analysis import ModelAnalysis
 from fedbus.statistics.studies.models.families import FAMILIES
 from fedbus.statistics.studies.models.likelihoods import Likelihood
-from fedbus.statistics.studies.models.reasons import FEWEST_CLUSTERS
 from fedbus.statistics.studies.models.rows import RegressionRows
 from fedbus.statistics.studies.models.state import ModelState
 from fedbus.statistics.studies.plan import ModelEntry, PlanTerm, StudyPlan, ValidationEntry

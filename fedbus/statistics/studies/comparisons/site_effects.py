@@ -11,6 +11,7 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import number_of
+from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard
 from fedbus.statistics.studies.comparisons.meta_analysis import Pooling, Stage, pooled
 from fedbus.statistics.studies.comparisons.own_fit import OwnEstimate, own_estimates
@@ -19,7 +20,7 @@ from fedbus.statistics.studies.expressions import Frame, Mask
 from fedbus.statistics.studies.models.counts import RegressionCounts
 from fedbus.statistics.studies.models.design import DesignColumn, term_label, term_name
 from fedbus.statistics.studies.models.families import FAMILIES, RISK_RATIO, may_model_risks
-from fedbus.statistics.studies.models.reasons import FEWEST_CLUSTERS, REASONS, WIDE_RISK_INTERVALS
+from fedbus.statistics.studies.models.reasons import REASONS, WIDE_RISK_INTERVALS
 from fedbus.statistics.studies.models.rows import RegressionRows
 from fedbus.statistics.studies.plan import PlanVariable, SiteEffectsEntry
 from fedbus.statistics.studies.refusals import AnalysisRefusedError

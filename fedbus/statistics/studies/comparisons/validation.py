@@ -13,13 +13,14 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
+from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.fits.interface import random_sums
 from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard
 from fedbus.statistics.studies.comparisons.predictions import PredictorCounts
 from fedbus.statistics.studies.comparisons.scores import Score, ScoreState, scores_of
 from fedbus.statistics.studies.expressions import Frame, Mask
 from fedbus.statistics.studies.models.families import FAMILIES
-from fedbus.statistics.studies.models.reasons import FEWEST_CLUSTERS, REASONS
+from fedbus.statistics.studies.models.reasons import REASONS
 from fedbus.statistics.studies.models.rows import RegressionRows, events_name
 from fedbus.statistics.studies.plan import PlanVariable, ValidationEntry
 from fedbus.statistics.studies.refusals import AnalysisRefusedError

@@ -68,8 +68,8 @@ class ModelAnalysis(Analysis[ModelEntry, ModelState]):
                 parts.append("the same without the site's own intercept")
             if regression.event:
                 parts.append("the same weighted by the times of the events")
-        if regression.cluster is not None:
-            parts.append("the number of patients and the summed products of their shares in these sums, without any id")
+        of_patients = "the number of patients and the summed products of their shares in these sums, without any id"
+        parts.append(of_patients if regression.cluster else f"if patients recur at any site, {of_patients}")
         if FAMILIES[regression.family].has_counts:
             parts.append("the total exposure, the likelihood and Pearson's statistic")
         return "; ".join(parts)

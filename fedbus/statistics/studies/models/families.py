@@ -11,14 +11,18 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.statistics.fits.row_terms import RowTerms, least_squares_terms, logistic_terms, poisson_terms
+from fedbus.statistics.fits.clusters import cluster_correction
+from fedbus.statistics.fits.row_terms import (
+    RowTerms,
+    least_squares_terms,
+    logistic_intercept,
+    logistic_terms,
+    poisson_terms,
+)
 from fedbus.statistics.studies.plan import ModelFamily, Regression
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 
 RISK_RATIO = "risk ratio"
-_MOST_INTERCEPT_STEPS = 100
-_LAST_INTERCEPT_MOVE = 1e-7
-"""After a Newton step of this length, the error is about its square."""
 _ADDED_COUNT = 0.1
 """R's ``glm`` adds this to each count, so that its logarithm can be the first predictor."""
 
@@ -65,8 +69,10 @@ class PlanFamily:
         return events == 0
 
     def cluster_correction(self, patients: int, rows: int, residual_freedom: int) -> float:
-        """Return the factor of the sandwich estimator: the default of ``sandwich::vcovCL``, or of ``coxph``."""
-        return patients / (patients - 1)
+        """Return the factor of the sandwich estimator."""
+        return cluster_correction(
+            patients, rows, residual_freedom, is_least_squares=self.is_least_squares, is_cox=not self.has_intercept
+        )
 
 
 class RowFamily(PlanFamily, ABC):
@@ -89,9 +95,6 @@ class _Gaussian(RowFamily):
     def has_no_estimate(self, rows: float, events: float) -> bool:
         return rows == 0
 
-    def cluster_correction(self, patients: int, rows: int, residual_freedom: int) -> float:
-        return patients / (patients - 1) * (rows - 1) / residual_freedom
-
     def terms(self, predictors: Floats, outcomes: Floats) -> RowTerms:
         return least_squares_terms(predictors, outcomes)
 
@@ -111,21 +114,7 @@ class _Binomial(RowFamily):
         return RowTerms(deviance, means[0], residuals[0], weights[0])
 
     def own_intercept(self, predictors: Floats, outcomes: Floats) -> float:
-        """Take Newton's steps, and bisect if one leaves the interval that must contain the intercept."""
-        events = outcomes.sum()
-        log_odds = math.log(events / (len(outcomes) - events))
-        low, high = log_odds - predictors.max(), log_odds - predictors.min()
-        intercept = log_odds - predictors.mean()
-        for _ in range(_MOST_INTERCEPT_STEPS):
-            terms = self.terms(predictors + intercept, outcomes)
-            move = terms.residuals.sum() / terms.weights.sum()
-            if abs(move) < _LAST_INTERCEPT_MOVE:
-                return float(intercept + move)
-            low, high = (intercept, high) if move > 0 else (low, intercept)
-            intercept += move
-            if not low < intercept < high:
-                intercept = (low + high) / 2
-        return float(intercept)
+        return logistic_intercept(predictors, outcomes)
 
 
 class _Poisson(RowFamily):
@@ -160,9 +149,6 @@ class _Cox(PlanFamily):
     def check(self, outcomes: Floats, name: str) -> None:
         if (outcomes < 0).any():
             raise AnalysisRefusedError("negative_time", name)
-
-    def cluster_correction(self, patients: int, rows: int, residual_freedom: int) -> float:
-        return 1.0
 
 
 _SANDWICH = "used the sandwich estimator, multiplied by G / (G - 1) for G clusters"

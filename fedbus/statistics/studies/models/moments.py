@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.studies.models.design import (
     DesignColumn,
     UsedLevels,
@@ -19,7 +20,6 @@ from fedbus.statistics.studies.models.design import (
     factors_of,
 )
 from fedbus.statistics.studies.models.families import FAMILIES
-from fedbus.statistics.studies.models.reasons import FEWEST_CLUSTERS
 from fedbus.statistics.studies.models.rows import RegressionRows, events_name
 from fedbus.statistics.studies.models.state import Pooled, Scale
 from fedbus.statistics.studies.plan import PlanVariable, Regression
@@ -144,8 +144,9 @@ class Moments:
         if totals.rows <= width + max(intercept, totals.sites):
             raise AnalysisRefusedError("no_freedom")
         cluster = self._regression.cluster
-        if cluster is not None and totals.patients < max(FEWEST_CLUSTERS, width + intercept + 1):
-            raise AnalysisRefusedError("few_clusters", cluster)
+        is_clustered = cluster is not None or totals.patients < totals.rows
+        if is_clustered and totals.patients < max(FEWEST_CLUSTERS, width + intercept + 1):
+            raise AnalysisRefusedError("few_clusters", cluster or "the sites' column of persons")
         if self._family.has_counts and not 0 < totals.exposure < _LARGEST_EXPOSURE:
             raise AnalysisRefusedError("offset")
 

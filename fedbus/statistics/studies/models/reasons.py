@@ -1,7 +1,6 @@
 """Say why a model has no result, and what to do."""
 
-FEWEST_CLUSTERS = 10
-"""With fewer, the sandwich estimator is far too small."""
+from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 
 WIDE_RISK_INTERVALS = (
     "The outcome is only 0 or 1, so Poisson's intervals are too wide. For robust ones, set cluster to a column that "

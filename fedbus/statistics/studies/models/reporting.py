@@ -9,6 +9,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.algebra import dot, quadratic
 from fedbus.data.wording import quoted, some_of
+from fedbus.statistics.fits.clusters import ENOUGH_CLUSTERS
 from fedbus.statistics.fits.effects import usual_step
 from fedbus.statistics.studies.models.design import INTERCEPT, nesting_of, term_label, term_name
 from fedbus.statistics.studies.models.families import RISK_RATIO, may_model_risks
@@ -22,8 +23,6 @@ from fedbus.statistics.studies.results.models import Coefficient, ModelResult
 _CLEAR_DISPERSION = 1.5
 _CLEAR_P_VALUE = 0.01
 """Overdispersion is clear if it would widen the intervals by a fifth, and is hardly chance."""
-_ENOUGH_CLUSTERS = 40
-"""A usual rule of thumb. With fewer clusters, the sandwich estimator tends to be too small."""
 
 
 class _Fitted:
@@ -201,7 +200,7 @@ def _on_errors(layout: Layout, main: _Fitted) -> Iterator[str]:
         )
     if _models_risks(layout) and not layout.main.is_clustered:
         yield WIDE_RISK_INTERVALS
-    if layout.main.is_clustered and layout.pooled.patients < _ENOUGH_CLUSTERS:
+    if layout.main.is_clustered and layout.pooled.patients < ENOUGH_CLUSTERS:
         yield f"With only {layout.pooled.patients} clusters, the intervals may be too narrow."
     if layout.main.is_clustered and layout.main.tests_hazards:
         yield "The tests of proportional hazards treat the rows of a cluster as independent."

@@ -8,6 +8,7 @@ from functools import cached_property
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.risk_sets import Indices
 from fedbus.statistics.studies.analysis import are_complete, are_selected
 from fedbus.statistics.studies.expressions import ColumnValue, Frame, Mask, is_condition, values_of
@@ -22,7 +23,7 @@ class RegressionRows:
 
     Attributes:
         events: the events of Cox's model, and otherwise the outcome.
-        clusters: the index of each row's patient, if the regression has clusters.
+        clusters: the index of each row's patient, if the regression names its clusters or if persons recur.
         persons: the person of each row, as far as the site knows it.
     """
 
@@ -37,8 +38,10 @@ class RegressionRows:
         self.events = self.values(regression.event) if regression.event else self.outcome
         self.offset = self.values(regression.offset) if regression.offset else np.zeros(len(self))
         self.persons = frame.persons[self.is_used]
-        self.clusters: Indices | None = None
-        if regression.cluster is not None:
+        self.clusters: Indices | None
+        if regression.cluster is None:
+            self.clusters = clusters_of(self.persons)
+        else:
             _, self.clusters = np.unique(frame.columns[regression.cluster][self.is_used], return_inverse=True)
         self.family.check(self.outcome, regression.outcome.text)
         if (regression.event or self.family.is_binary) and not is_flag(self.events):

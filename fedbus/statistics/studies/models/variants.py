@@ -89,7 +89,8 @@ class Layout:
         self.columns = design_columns(regression.terms, self.used)
         if len(self.columns) != len(pooled.columns):
             raise ValueError("the state has other columns than the plan")
-        plain = Variant(self.columns, slice(None), family.has_intercept, is_clustered=regression.cluster is not None)
+        is_clustered = regression.cluster is not None or pooled.patients < pooled.rows
+        plain = Variant(self.columns, slice(None), family.has_intercept, is_clustered)
         self.main = plain._replace(
             is_main=True,
             has_intercept=family.has_intercept and not regression.has_site_intercepts,
@@ -109,7 +110,7 @@ class Layout:
             span = slice(indices[0], indices[-1] + 1)
             self.crude[term] = len(self.variants)
             self.variants.append(plain._replace(columns=self.columns[span], span=span))
-        if tests_sites(self.regression) and self.pooled.sites > 1:
+        if tests_sites(self.regression) and self.pooled.sites > 1 and not plain.is_clustered:
             self.without_sites = len(self.variants)
             self.variants.append(plain)
 

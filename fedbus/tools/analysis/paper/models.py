@@ -210,4 +210,4 @@ def _about_fit(regression: Regression, result: ModelResult) -> Iterator[str]:
     if result.log_likelihood is not None and result.aic is not None:
         yield f"{likelihood} {with_decimals(result.log_likelihood, 1)}, AIC {with_decimals(result.aic, 1)}"
     if result.clusters is not None:
-        yield f"Standard errors allow for {number_of(result.clusters, 'clusters')} by {regression.cluster}"
+        yield f"Standard errors allow for {number_of(result.clusters, 'clusters')} by {regression.cluster or 'person'}"

@@ -8,25 +8,32 @@ schema counts them as missing. Cells that allow two readings stop an additive fi
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import NamedTuple
 
 import numpy as np
 
 from fedbus.agents.core.learning.small_cells import Mask
-from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
-from fedbus.data.findings import CODES, REPEATED_PERSONS
-from fedbus.data.tables.schema import CategoryColumn, TableSchema, names_of
+from fedbus.agents.core.schemas.fits import MAX_OUTLINES, MAX_REMARKS, OBSTACLES, ColumnOutline, FitAnswer, Remark
+from fedbus.data.findings import CODES, REPEATED_PERSONS, Finding
+from fedbus.data.sites.region_columns import has_region_name
+from fedbus.data.tables.schema import CategoryColumn, ContinuousLabel, NumberColumn, TableSchema, names_of
 from fedbus.data.wording import listed, quoted
+from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.description import LONGEST_NAME
-from fedbus.statistics.fits.formula import LABEL, Formula
+from fedbus.statistics.fits.formula import LABEL, Formula, Rows
 from fedbus.statistics.fits.table_fit import TableFit
+from fedbus.tools.sites.fits.codes import named_codes
 from fedbus.tools.sites.fits.outliers import capped, outlier_cells, with_usual_label
+from fedbus.tools.sites.fits.outlines import outline_of
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.questions.labels import fitting_a_join
 from fedbus.tools.sites.table_fit import MAP_HINT, invalid_values_in_words
+
+_NAME_THE_TABLE = "name the table itself, and not the prepared folder"
 
 
 class Admission(NamedTuple):
@@ -63,7 +70,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     assert run.dataset.table is not None
     if fit.is_for_estimates and not read.are_exact:
         message = f"{setup.data} has rounded labels or may have imputed values, so a linear model would not be exact"
-        raise SiteProblemError("unfit_data", message, hint="name the table itself, and not the prepared folder")
+        raise SiteProblemError("unfit_data", message, hint=_NAME_THE_TABLE)
     is_offered = are_offered(read, fit)
     cells = small_cells(read, is_offered, setup.min_count)
     outliers = outlier_cells(read.rows, is_offered, setup.min_count)
@@ -88,14 +95,17 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
 
     stops = _stopping_variables(run.dataset.table)
     refuses_small_cells = applies_rules and fit.is_for_estimates
-    remarks = [*dict.fromkeys(_on_questions(read))]
+    remarks = [*dict.fromkeys([*_on_questions(read), *_on_codes(read, fit, setup, run)])]
     remarks += [cell.remark for cell in cells] if refuses_small_cells else []
     if fit.is_for_estimates and own_minimum > 1:
         remarks += [cell.remark for cell in outliers]
     remarks += _on_invalid_values(read, fit, stops, own_minimum, setup.min_count)
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
-    remarks += _on_findings(read, fit)
-    remarks += _on_missing(read, setup.min_count) if fit.is_for_estimates else []
+    has_clusters = fit.is_for_estimates and clusters_of(rows.used.persons) is not None
+    remarks += [*_on_guessed_persons(read), *_on_missing(read, setup.min_count)] if fit.is_for_estimates else []
+    # Only a site that sends sums outlines its rows. With a shared minimum, even its frequent codes are secret.
+    is_refused = any(remark.kind in OBSTACLES for remark in remarks)
+    has_outlines = fit.is_for_estimates and len(run.started.config.sites) > 1 and not (is_refused or is_shared)
     label_index = read.rows.formula.index_of(LABEL)
     counts_unlisted = fit.is_for_estimates and label_index in stops
     return Admission(
@@ -109,11 +119,27 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
             guards_label=is_shared,
             counts_persons=read.rows.persons.recur,
             asks=True,
+            stops_for_doubts=True,
+            has_clusters=has_clusters,
+            outlines=tuple(islice(_outlines(rows.used, setup, run), MAX_OUTLINES)) if has_outlines else (),
             labels=fitting_a_join(read.labels),
         ),
         small_cells=[cell.counts for cell in (*cells, *outliers)],
-        invalid_values=list(_invalid_values_in_words(read)),
+        invalid_values=[*(found.evidence for found in _code_findings(read, fit)), *_invalid_values_in_words(read)],
     )
+
+
+def _outlines(rows: Rows, setup: SiteSetup, run: SiteRun) -> Iterator[ColumnOutline]:
+    """Yield the outlines of the columns of numbers, except those whose differences the schema accepts."""
+    schema = run.dataset.table
+    assert schema is not None
+    numbers = [entry for entry in (*schema.columns, schema.label) if isinstance(entry, NumberColumn | ContinuousLabel)]
+    compared = {entry.name for entry in numbers if not ("differences" in entry.accept or has_region_name(entry.name))}
+    for index, (variable, values) in enumerate(zip(rows.formula.variables, rows.columns, strict=True)):
+        if variable.name in compared and (
+            outline := outline_of(index, values, rows.persons, setup, run, is_number=True)
+        ):
+            yield outline
 
 
 def _without_outstanding_numbers(read: ReadRows, is_offered: Mask, min_count: int) -> tuple[ReadRows, frozenset[int]]:
@@ -167,12 +193,33 @@ def _check_classes(formula: Formula, unknown: list[str]) -> None:
         raise SiteProblemError("unknown_class", message, hint=MAP_HINT)
 
 
-def _on_findings(read: ReadRows, fit: TableFit) -> Iterator[Remark]:
-    """Yield the findings that make estimates wrong. Curves bend around a code in an input, and have no p-values."""
+def _code_findings(read: ReadRows, fit: TableFit) -> list[Finding]:
+    """Return the codes for missing values that make estimates wrong. Curves bend around a code in an input."""
+    label = read.rows.formula.label.name
+    return [found for found in read.findings if found.kind == CODES and (fit.is_for_estimates or found.column == label)]
+
+
+def _on_codes(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) -> Iterator[Remark]:
+    schema = run.dataset.table
+    assert schema is not None
+    entries = {entry.name: entry for entry in (*schema.columns, schema.label)}
+    for finding in _code_findings(read, fit):
+        entry = entries.get(finding.column)
+        if not isinstance(entry, NumberColumn | ContinuousLabel):
+            message = f"{setup.data} may have codes for missing values: {finding.evidence}"
+            raise SiteProblemError("unfit_data", message, hint=_NAME_THE_TABLE)
+        names = names_of(entry) if isinstance(entry, NumberColumn) else (entry.name,)
+        codes: set[float] = set()
+        for variable, values in zip(read.rows.formula.variables, read.rows.columns, strict=True):
+            if variable.name in names:
+                codes.update(named_codes(finding.codes, entry.gap_codes, values, read.rows.persons, setup, run))
+        yield Remark(kind="misfits", column=entry.name[:LONGEST_NAME], question="codes", codes=tuple(sorted(codes)))
+
+
+def _on_guessed_persons(read: ReadRows) -> Iterator[Remark]:
+    """Yield a remark if values recur like those of persons, in a column that the site does not know as theirs."""
     for finding in read.findings:
-        if finding.kind == CODES and (fit.is_for_estimates or finding.column == read.rows.formula.label.name):
-            yield Remark(kind="codes", column=finding.column[:LONGEST_NAME])
-        elif finding.kind == REPEATED_PERSONS and fit.is_for_estimates:
+        if finding.kind == REPEATED_PERSONS and not read.rows.persons.recur:
             yield Remark(kind="repeated", column=finding.column[:LONGEST_NAME])
 
 

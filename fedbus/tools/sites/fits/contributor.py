@@ -18,12 +18,12 @@ from fedbus.data.person_counts import Persons
 from fedbus.data.sites.ranked import Ranked
 from fedbus.statistics.fits.basis import Basis
 from fedbus.statistics.fits.contributor import Contributor
-from fedbus.statistics.fits.derivatives import Derivatives, packed_length
+from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description, Totals
-from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.interface import random_sums
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.step_sums import derivatives_of, packed_step, step_length
 from fedbus.tools.sites.fits.admission import Admission
 from fedbus.tools.sites.fits.guards import StepRecord, step_objection
 from fedbus.tools.sites.fits.projection import Projection, projection_of
@@ -68,7 +68,7 @@ class GuardedContributor(Contributor):
         The arrays of all sites are added up, so each has the same length. A site that withholds sums says so in
         ``Totals``.
         """
-        length = packed_length(len(model.coefficients)) if model.basis else 0
+        length = step_length(model)
         if not self.sends_sums:
             no_rows = self.rows[:0]
             abstention = self._describe(no_rows, Totals(abstaining=1))
@@ -84,17 +84,16 @@ class GuardedContributor(Contributor):
             return np.append(refusal.packed(), random_sums(length, self._started.config.users))
         projection = self._projection(model.basis)
         totals = self.description.totals._replace(coarsening=projection is not None and projection.is_coarser)
-        return np.append(replace(self.description, totals=totals).packed(), derivatives.packed())
+        return np.append(replace(self.description, totals=totals).packed(), packed_step(self.rows, model, derivatives))
 
     def _step(self, basis: Basis, coefficients: tuple[float, ...]) -> tuple[Derivatives, Support]:
         """Return the gradient and the Hessian, and a ``Support`` with the number of rows that carry their weight."""
         support = Support()
-        derivatives = family_of(self.rows.formula).derivatives
         projection = self._projection(basis)
         if projection is None:
-            return derivatives(self.rows, basis, np.array(coefficients), support), support
+            return derivatives_of(self.rows, basis, np.array(coefficients), support), support
         of_model = np.array(coefficients)
-        sums = derivatives(self.rows, basis, projection.coefficients(of_model), support)
+        sums = derivatives_of(self.rows, basis, projection.coefficients(of_model), support)
         return projection.derivatives(sums, of_model), support
 
     def _projection_of(self, basis: Basis) -> Projection | None:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.small_cells import is_small
 from fedbus.agents.core.schemas.fits import BEYOND_APPROVAL, BEYOND_TOTAL, RemarkKind
+from fedbus.data.questions.column import OpenQuestion
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import short
@@ -22,6 +23,7 @@ from fedbus.statistics.fits.row_support import Support
 from fedbus.statistics.studies.analysis import Part
 from fedbus.statistics.studies.descriptions.baseline import with_value_of
 from fedbus.statistics.studies.expressions import ColumnValue, columns_of
+from fedbus.statistics.studies.far_codes import takes_for_value
 from fedbus.statistics.studies.model import StudyModel
 from fedbus.statistics.studies.plan import ModelEntry, PlanVariable, ValidationEntry
 from fedbus.statistics.studies.plan_checks import columns_used, variables_of
@@ -35,6 +37,7 @@ from fedbus.statistics.studies.singled_out import (
     inspections_of,
 )
 from fedbus.statistics.studies.subsets import SiteSubsets, Subset, masks_of, number_behind
+from fedbus.tools.sites.fits.codes import named_codes
 from fedbus.tools.sites.fits.guards import step_objection
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.released_subsets import AskedNumber, AskedRows, ReleasedSubsets
@@ -55,6 +58,7 @@ class Obstacle(NamedTuple):
     subject: str
     sentence: str
     question: Question | None = None
+    codes: tuple[float, ...] = ()
 
 
 @dataclass
@@ -175,6 +179,7 @@ class StudyAdmission:
         for column in judged.columns:
             for asked in self.read.questions[column]:
                 judged.found.append(Obstacle("unfit", column, asked.in_words(column), asked.question))
+            judged.found += self._far_codes(index, column)
         if judged.lasting:
             return None
         try:
@@ -196,6 +201,18 @@ class StudyAdmission:
             if may_step and (objection := _first_step_objection(analysis, part, self.setup.min_count)):
                 judged.found.append(Obstacle("few_rows", "", objection))
         return part
+
+    def _far_codes(self, index: int, name: str) -> Iterator[Obstacle]:
+        """Ask about the numbers of a column that may stand for a missing value, if the analysis computes with them."""
+        entry = self.plan.entries[index]
+        found = [code for code in self.read.codes.get(name, ()) if takes_for_value(entry, self.plan, name, code)]
+        if not found:
+            return
+        column = next(column for column in self.plan.columns if column.name == name)
+        declared = [code for code in column.missing if not isinstance(code, str)]
+        codes = named_codes(found, declared, self.read.frame.columns[name], self._persons, self.setup, self.run)
+        sentence = OpenQuestion("codes", [f"{code:.10g}" for code in found]).in_words(name)
+        yield Obstacle("unfit", name, sentence, "codes", codes)
 
     def _columns_behind(self, analysis: AnyAnalysis, subject: str) -> Iterator[Obstacle]:
         """Name the columns of a derived variable that have cells that do not fit. The analyst has to declare those."""
@@ -273,7 +290,9 @@ class StudyAdmission:
                 "definitions": tuple(self.plan.derived),
                 "is_masked": is_masked,
                 "sites": self.plan.sites if is_masked else (),
-                "columns": tuple(declared[name] for name in self.judged[index].columns),
+                "columns": tuple(
+                    declared[name].model_copy(update={"accept": ()}) for name in self.judged[index].columns
+                ),
                 "entries": (analysis.entry.model_copy(update={"name": "", "label": ""}),),
             }
         )

@@ -1,40 +1,18 @@
-"""Outline a site's columns for its join, so that other codes and units are found even without a summary.
-
-An outline rests only on values that at least the site's minimum of persons share. Under masks it has only the codes,
-because the other parts are rough versions of the sums that the masks hide.
-"""
+"""Choose the columns of a plan that a site outlines in its join."""
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 
 import numpy as np
-from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.agents.core.schemas.fits import LARGEST_CODE, ColumnOutline
-from fedbus.data.person_counts import Persons
+from fedbus.agents.core.schemas.fits import ColumnOutline
 from fedbus.data.sites.region_columns import has_region_name
 from fedbus.data.sites.sums import number_in
 from fedbus.statistics.studies.plan import DeclaredColumn
+from fedbus.tools.sites.fits.outlines import outline_of
 from fedbus.tools.sites.studies.admission import StudyAdmission
-
-_MOST_ROWS = 20_000
-"""A longer table is outlined from a sample, which takes no noticeable time."""
-_CODED = 0.9
-"""Share of the cells that the frequent codes must cover."""
-_USUAL = 0.75
-"""Share of the cells from which a value is the usual one."""
-_FEWEST_CELLS = 30
-_MINIMA_FOR_SHARES = 4
-"""Shares and sizes need so many times the minimum of cells. A quarter of them is then no small count."""
-_MINIMA_FOR_CONSTANT = 10
-"""With so many times the minimum, fewer other cells than the minimum leave a column nearly constant."""
-_WIDEST_QUARTILES = 8
-"""Largest ratio of the quartiles. The median of more skewed numbers varies too much between sites."""
-_PAIRS: dict[tuple[int, ...], tuple[int, ...]] = {(0,): (0, 1), (2,): (1, 2)}
-"""The pair that stands in for a single frequent code, which would tell that the other one is rare."""
 
 
 def outlines_of(admission: StudyAdmission) -> Iterator[ColumnOutline]:
@@ -48,67 +26,21 @@ def outlines_of(admission: StudyAdmission) -> Iterator[ColumnOutline]:
     if not admission.run.has_approved_small_cells:
         # An outline could show whether a guess of a rare word is right.
         answered -= read.guessed.keys()
-    rows = read.frame.rows
-    sample = np.random.default_rng(0).choice(rows, _MOST_ROWS, replace=False) if rows > _MOST_ROWS else slice(None)
     for index, column in enumerate(admission.plan.columns):
         if column.name in answered and not has_region_name(column.name):
-            values = read.frame.columns[column.name][sample]
-            is_filled = np.isfinite(values)
-            numbers = _numbers_of(column, values[is_filled])
-            persons = read.frame.persons[sample][is_filled][: len(numbers)]
-            outline = _outline(index, column, numbers, persons, admission)
-            if outline != ColumnOutline(column=index):
+            numbers = _numbers_of(column, read.frame.columns[column.name])
+            persons = read.frame.persons[: len(numbers)]
+            is_number = column.type == "number"
+            if outline := outline_of(index, numbers, persons, admission.setup, admission.run, is_number=is_number):
                 yield outline
 
 
 def _numbers_of(column: DeclaredColumn, values: Floats) -> Floats:
-    """Return filled cells as numbers. Words, dates and ids give none."""
+    """Return the cells as numbers. Words, dates and ids give none."""
     if column.type in ("number", "yes-no"):
         return values
     codes = [number_in(category) for category in column.categories]
     if not codes or None in codes:
         return values[:0]
-    return np.array(codes, np.float64)[values.astype(np.intp)]
-
-
-def _outline(
-    index: int, column: DeclaredColumn, numbers: Floats, persons: Persons, admission: StudyAdmission
-) -> ColumnOutline:
-    minimum = max(1, admission.setup.min_count)
-    values, counts = np.unique(numbers, return_counts=True)
-    is_frequent = (persons.counts(values.searchsorted(numbers)) if persons.recur else counts) >= minimum
-    codes = _codes(values, counts, is_frequent)
-    filled = persons.total(len(numbers))
-    outline = ColumnOutline(column=index, codes=codes)
-    if admission.plan.is_masked or filled < max(_FEWEST_CELLS, _MINIMA_FOR_SHARES * minimum):
-        return outline
-
-    usual = values[counts.argmax()]
-    others = persons.count(numbers != usual)
-    # With approved small cells, the sums show how many rows have the other value.
-    fewest_shown = 1 if admission.run.has_approved_small_cells else minimum
-    size = _size(numbers) if column.type == "number" else None
-    if others < fewest_shown:
-        is_constant = filled >= _MINIMA_FOR_CONSTANT * fewest_shown
-        return outline.model_copy(update={"spread": "constant" if is_constant else None})
-    if counts.max() < _USUAL * len(numbers):
-        return outline.model_copy(update={"spread": "even", "size": size})
-    is_of_two = _is_code(usual) and is_frequent[counts.argmax()] and np.count_nonzero(is_frequent) <= 2
-    return outline.model_copy(update={"spread": "uneven", "usual": int(usual) if is_of_two else None})
-
-
-def _is_code(number: float) -> bool:
-    return float(number).is_integer() and abs(number) <= LARGEST_CODE
-
-
-def _codes(values: Floats, counts: NDArray[np.intp], is_frequent: NDArray[np.bool]) -> tuple[int, ...]:
-    """Return the frequent values, if they are small whole numbers and nearly all cells have one."""
-    if counts[is_frequent].sum() < _CODED * counts.sum() or not all(map(_is_code, values[is_frequent])):
-        return ()
-    codes = tuple(map(int, values[is_frequent]))
-    return codes if len(codes) > 1 else _PAIRS.get(codes, ())
-
-
-def _size(numbers: Floats) -> int | None:
-    low, median, high = np.quantile(numbers, [0.25, 0.5, 0.75]).tolist()
-    return math.floor(math.log2(median)) if 0 < high <= _WIDEST_QUARTILES * low else None
+    indices = np.where(np.isfinite(values), values, len(codes)).astype(np.intp)
+    return np.array([*codes, np.nan], np.float64)[indices]

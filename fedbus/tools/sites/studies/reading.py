@@ -57,6 +57,7 @@ class ReadFrame:
         guessed: the columns with a guessed word.
         questions: the cells of each column that allow two readings.
         labels: the value labels for the coordinator to compare.
+        codes: the numbers of each column that seem to stand for a missing value.
         facts: cells that do not fit, and doubts about a column.
     """
 
@@ -67,6 +68,7 @@ class ReadFrame:
     facts: list[ColumnFact]
     questions: dict[str, list[OpenQuestion]] = field(default_factory=dict)
     labels: list[CodedLabels] = field(default_factory=list)
+    codes: dict[str, list[float]] = field(default_factory=dict)
 
 
 def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
@@ -199,6 +201,8 @@ def _values_noting_facts(
         read.guessed[name] = ColumnFact("rare_words", name, f"the plan could test for rare words: {counts}")
     read.facts.extend(_on_invalid_values(column, parts, read.frame.persons))
     read.facts.extend(_doubts(column, values, min_count, read.frame.persons))
+    if column.type == "number" and "codes" not in column.accept:
+        read.codes[name] = codes_among(values[np.isfinite(values)])
     return values
 
 
@@ -242,8 +246,3 @@ def _doubts(column: DeclaredColumn, values: Floats, min_count: int, persons: Per
     missing = int(np.count_nonzero(np.isnan(values)))
     if 2 * missing > len(values) and persons.count(np.isnan(values)) >= min_count:
         yield ColumnFact("mostly_gaps", name, f"{quoted(name)} is missing in {missing:,} of {len(values):,} rows")
-    if column.type == "number" and (codes := codes_among(values[np.isfinite(values)])):
-        cells = " or ".join(f"{code:g}" for code in codes)
-        rows = number_of(int(np.count_nonzero(np.isin(values, codes))), "rows")
-        advice = "if that means a missing value, ask the coordinator to declare it in the plan"
-        yield ColumnFact("codes", name, f"{quoted(name)} is {cells} in {rows}, far from its other values; {advice}")

@@ -6,9 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-import numpy as np
-
-from fedbus.agents.core.learning.integer_sums import Integers
 from fedbus.agents.core.schemas.fits import (
     BEYOND_APPROVAL,
     MAX_OUTLINES,
@@ -18,11 +15,10 @@ from fedbus.agents.core.schemas.fits import (
     FitAnswer,
     Remark,
 )
-from fedbus.data.checks.repeated_persons import has_many_repeats
-from fedbus.data.person_counts import UNKNOWN
 from fedbus.data.wording import quoted, short
+from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.description import LONGEST_NAME
-from fedbus.statistics.studies.plan import BaselineEntry, CurvesEntry, FlowEntry
+from fedbus.statistics.studies.plan import CurvesEntry
 from fedbus.tools.sites.participant import OwnCells
 from fedbus.tools.sites.questions.labels import fitting_a_join
 from fedbus.tools.sites.studies.admission import StudyAdmission
@@ -58,6 +54,7 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
             outlines=outlines,
             has_approved_small_cells=admission.run.has_approved_small_cells,
             asks=True,
+            stops_for_doubts=True,
             counts_persons=admission.read.frame.persons.recur,
             labels=fitting_a_join(admission.read.labels),
         )
@@ -74,10 +71,8 @@ def _remarks(admission: StudyAdmission) -> Iterator[tuple[Remark, int]]:
     with_repeats = {*_with_repeated_persons(admission)}
     for index, judged in enumerate(admission.judged):
         for obstacle in judged.holding:
-            yield (
-                Remark(kind=obstacle.kind, column=short(obstacle.subject, LONGEST_NAME), question=obstacle.question),
-                index,
-            )
+            column = short(obstacle.subject, LONGEST_NAME)
+            yield Remark(kind=obstacle.kind, column=column, question=obstacle.question, codes=obstacle.codes), index
         if judged.holding:
             # Missing values are the usual cause of small cells. Other doubts matter only for a result.
             concerning = [fact for fact in doubts if fact.kind == "mostly_gaps"]
@@ -94,27 +89,21 @@ def _remarks(admission: StudyAdmission) -> Iterator[tuple[Remark, int]]:
 
 
 def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
-    """Yield the analyses that take several rows of a person for independent. A criterion can leave only one."""
+    """Yield the curves that take several rows of a person for independent. A criterion can leave only one."""
     persons = admission.read.frame.persons
-    if persons.indices is None or not _recur(persons.indices):
+    if clusters_of(persons) is None:
         return
     used = {subset.analysis: rows.mask for subset, rows in admission.masks.items() if not subset.phrase}
     for index, entry in enumerate(admission.plan.entries):
-        if isinstance(entry, FlowEntry | BaselineEntry):
-            continue
-        if not isinstance(entry, CurvesEntry) and entry.regression.cluster is not None:
+        # All other analyses cluster their errors.
+        if not isinstance(entry, CurvesEntry):
             continue
         has_guess = not admission.read.guessed.keys().isdisjoint(admission.judged[index].columns)
         if has_guess and not admission.run.has_approved_small_cells:
             # Its rows depend on the guess, so the whole table decides.
             yield index
-        elif index in used and _recur(persons.indices[used[index]]):
+        elif index in used and clusters_of(persons[used[index]]) is not None:
             yield index
-
-
-def _recur(persons: Integers) -> bool:
-    known = persons[persons != UNKNOWN]
-    return has_many_repeats(len(known), len(np.unique(known)))
 
 
 def own_cells_of(admission: StudyAdmission) -> OwnCells:

@@ -1,0 +1,152 @@
+"""A linear model adjusts for the site, and clusters its errors if persons recur, without any option."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pytest
+import statsmodels.formula.api as smf
+
+import fedbus
+from fedbus.statistics.fits.row_terms import class_intercepts, logistic_terms
+from tests.unit.tools.sites.test_exact_fits import agreed, fit, sites
+from tests.unit.tools.sites.test_fits import own_folder as own_folder
+
+UNADJUSTED = "not adjusted for the site"
+
+
+def confounded() -> list[pd.DataFrame]:
+    """Return sites at each of which a drug halves the odds of death. Those with sicker patients use it more."""
+    tables = []
+    for cells in ((400, 100, 90, 10), (150, 150, 200, 100), (20, 80, 170, 330)):
+        drug, died = (np.repeat(values, cells) for values in ([0, 0, 1, 1], [0, 1, 0, 1]))
+        tables.append(pd.DataFrame({"drug": drug, "died": died}).sample(frac=1, random_state=0))
+    return tables
+
+
+def visits(site: int, rows_each: int = 15) -> pd.DataFrame:
+    random = np.random.default_rng(site)
+    person = np.repeat(np.arange(600 // rows_each), rows_each)
+    rows = pd.DataFrame({"patient_id": 1000 * (site + 1) + person, "drug": person % 2})
+    rows["dose"] = random.normal(site, 1, 600).round(2)
+    level = random.normal(0, 10, 600)[person] + 5 * site + 2 * rows.dose + 3 * rows.drug
+    return rows.assign(y=(level + random.normal(0, 3, 600)).round(2))
+
+
+def pooled(tables: list[pd.DataFrame]) -> pd.DataFrame:
+    return pd.concat([rows.assign(site=site) for site, rows in enumerate(tables)], ignore_index=True)
+
+
+def estimates(run, name: str = "column") -> pd.DataFrame:
+    return run.table("coefficients").set_index(name)
+
+
+def title_of(run) -> str:
+    return run.recording.view.fit_result.title
+
+
+def test_each_site_has_its_own_intercept_and_predictions_a_common_one():
+    tables = confounded()
+    agreed(tables, "died")
+    run = fit()
+
+    rows = pooled(tables)
+    expected = smf.logit("died ~ drug + C(site)", rows).fit(disp=False)
+    found = estimates(run)
+    assert found.odds_ratio["drug"] == pytest.approx(0.49, abs=0.01)
+    assert found.estimate["drug"] == pytest.approx(expected.params["drug"], abs=1e-6)
+    assert found.standard_error["drug"] == pytest.approx(expected.bse["drug"], rel=1e-4)
+    assert UNADJUSTED not in title_of(run)
+    risks = 1 / (1 + np.exp(-found.estimate["(intercept)"] - found.estimate["drug"] * rows.drug))
+    assert risks.mean() == pytest.approx(rows.died.mean(), abs=1e-6)
+
+
+def test_with_masks_the_title_says_that_the_site_is_ignored():
+    agreed(confounded(), "died")
+    run = fit(masked=True)
+    assert estimates(run).odds_ratio["drug"] > 1.5
+    assert title_of(run).endswith(UNADJUSTED)
+
+
+def test_a_site_without_events_and_a_column_of_the_site_stop_nothing():
+    tables = confounded()
+    with_idle_site = [*tables, tables[0].assign(died=0)]
+    agreed([rows.assign(beds=100 + 10 * site) for site, rows in enumerate(with_idle_site)], "died")
+    run = fit(approve_small_cells=True)
+
+    expected = smf.logit("died ~ drug + C(site)", pooled(tables)).fit(disp=False)
+    assert estimates(run).estimate["drug"] == pytest.approx(expected.params["drug"], abs=1e-6)
+    assert "constant within each site: beds" in " ".join(estimates(run).attrs["notes"])
+
+
+def test_a_category_within_the_sites_takes_the_place_of_their_intercepts():
+    wards = [["a", "b"], ["c", "d", "e"], ["f", "g"]]
+    tables = [rows.assign(region=np.resize(names, len(rows))) for rows, names in zip(confounded(), wards, strict=True)]
+    agreed(tables, "died")
+    run = fit()
+
+    expected = smf.logit("died ~ drug + region", pooled(tables)).fit(disp=False)
+    assert estimates(run).estimate["drug"] == pytest.approx(expected.params["drug"], abs=1e-6)
+    assert "'region' partly follows from the site" in " ".join(estimates(run).attrs["notes"])
+
+
+def test_three_classes_get_intercepts_for_each_site():
+    tables = [visits(site, 1) for site in range(3)]
+    tables = [rows[["drug", "dose"]].assign(y=pd.cut(rows.y, [-99, 2, 12, 99], labels=[*"abc"])) for rows in tables]
+    agreed(tables, "y")
+    rows = pooled(tables)
+    expected = smf.mnlogit("code ~ drug + dose + C(site)", rows.assign(code=rows.y.cat.codes)).fit(disp=False)
+    found = estimates(fit()).loc["dose"]
+    assert [*found.estimate] == pytest.approx([*expected.params.loc["dose"]], abs=1e-6)
+    assert [*found.standard_error] == pytest.approx([*expected.bse.loc["dose"]], rel=1e-4)
+
+
+@pytest.mark.parametrize("present", [[0], [2], [1, 2], [0, 3], [1, 2, 3]])
+def test_own_intercepts_leave_no_residual_whichever_classes_a_site_lacks(present):
+    predictors = np.random.default_rng(0).normal(0, 2, (3, 60))
+    labels = np.resize(present, 60).astype(float)
+    shifted = predictors + class_intercepts(predictors, labels)[:, None]
+    assert logistic_terms(shifted, labels).residuals.sum(axis=1) == pytest.approx(0, abs=1e-5)
+
+
+@pytest.mark.parametrize("masked", [False, True])
+def test_least_squares_clusters_its_errors_even_if_one_site_has_no_repeats(masked):
+    tables = [visits(0), visits(1), visits(2, rows_each=1)]
+    agreed(tables, "y")
+    found = estimates(fit(masked=masked))
+
+    rows = pooled(tables)
+    model = smf.ols("y ~ drug + dose" + ("" if masked else " + C(site)"), rows)
+    expected = model.fit(cov_type="cluster", cov_kwds={"groups": rows.patient_id}, use_t=True)
+    for name in ("drug", "dose"):
+        assert found.estimate[name] == pytest.approx(expected.params[name], rel=1e-6)
+        assert found.standard_error[name] == pytest.approx(expected.bse[name], rel=1e-5)
+        assert found.p_value[name] == pytest.approx(expected.pvalues[name], rel=1e-3)
+    assert found.standard_error["drug"] > 2 * model.fit().bse["drug"]
+
+
+def test_logistic_and_cox_models_and_plans_cluster_their_errors():
+    tables = [visits(site) for site in range(3)]
+    tables = [rows.assign(ill=(rows.y > 8).astype(int), days=np.exp(rows.y / 20).round(6)) for rows in tables]
+    rows = pooled(tables)
+    groups = {"groups": rows.patient_id, "use_correction": False}
+    logit = smf.logit("ill ~ drug + dose + C(site)", rows).fit(disp=False, cov_type="cluster", cov_kwds=groups)
+    # As in R's sandwich package, the only correction is for the number of clusters.
+    of_logit = logit.bse["drug"] * (120 / 119) ** 0.5
+
+    agreed([rows.drop(columns=["y", "days"]) for rows in tables], "ill")
+    assert estimates(fit(approve_small_cells=True)).standard_error["drug"] == pytest.approx(of_logit, rel=1e-4)
+    Path("plan.toml").write_text('[models.main]\nformula = "ill ~ drug + dose + site"\nfamily = "binomial"\n')
+    planned = fedbus.simulate(sites=sites(), plan="plan.toml", approve_small_cells=True)
+    assert estimates(planned, "term").standard_error["drug"] == pytest.approx(of_logit, rel=1e-4)
+    assert not planned.report().warnings
+
+    tables = [rows.drop(columns="y").assign(ill=(rows.index % 4 > 0).astype(int)) for rows in tables]
+    agreed(tables, "days", "ill")
+    # The robust variance of a plan's Cox model is compared with R elsewhere.
+    Path("plan.toml").write_text('[models.main]\nformula = "Surv(days, ill) ~ drug + dose"\ncluster = "patient_id"\n')
+    planned = fedbus.simulate(sites=sites(), plan="plan.toml", approve_small_cells=True)
+    of_plan = estimates(planned, "term").standard_error["drug"]
+    assert estimates(fit(approve_small_cells=True)).standard_error["drug"] == pytest.approx(of_plan, rel=1e-3)
