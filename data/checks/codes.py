@@ -45,6 +45,7 @@ _USUAL_CODE_PARTS = 3
 _FAR_RANGES = 2
 """Any other number lies this many ranges away, because its distance is the only evidence."""
 _LARGEST_PLAUSIBLE = 99
+_SAMPLED_ROWS = 20_000
 _FEW_CODES = 3
 """Up to this many codes are advised with their columns. With more, `--gap-code -9` for all columns is shorter."""
 
@@ -116,6 +117,26 @@ def codes_among(numbers: Numbers) -> list[float]:
     # A few rows do not show the usual range, so that a real 9 or 99 would stand out among them.
     usual = low, max(high, _LARGEST_PLAUSIBLE)
     return sorted({*_outer_codes(values, counts, len(numbers), set()), *far_codes(values, counts, usual)})
+
+
+def clear_codes_among(numbers: Numbers) -> tuple[float, ...]:
+    """Return the frequent codes that need no question, because they are customary and far from all other values.
+
+    A column that they would leave mostly empty has none: such a number is its usual value.
+    """
+    sample = numbers[:: len(numbers) // _SAMPLED_ROWS + 1].astype(np.float64)
+    filled = sample[~np.isnan(sample)]
+    if not len(filled) or not (_is_customary(float(filled.min())) or _is_customary(float(filled.max()))):
+        return ()
+    values, counts = np.unique(filled, return_counts=True)
+    codes = [*filter(_is_customary, _outer_codes(values, counts, len(filled), set()))]
+    other_rows = counts[~np.isin(values, codes)].sum()
+    return tuple(float(_text(code)) for code in sorted(codes)) if other_rows > _MAX_SHARE * len(sample) else ()
+
+
+def _is_customary(value: float) -> bool:
+    # -1 often means "never".
+    return is_usual_code(value) or value in (-7, -8, -9)
 
 
 def _far_codes_in(column: Column, declared: Sequence[float], usual: tuple[float, float]) -> list[float]:

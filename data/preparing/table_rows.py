@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.bus.process.systems import shell_word
+from fedbus.data.checks.codes import clear_codes_among
 from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names, unknown_classes_error
 from fedbus.data.dataset import SkippedEntry
 from fedbus.data.errors import TableError
@@ -91,6 +92,8 @@ def vectors_of(
     codes = parse_codes(options.gap_code, table, label)
     if codes and not rows.clear(codes):
         details.append("warning: no cell has a number of --gap-code")
+    undeclared = [name for name in candidates if name not in (label, *codes)]
+    codes = {**codes, **_clear_codes(rows, undeclared)}
 
     # 2. Read the labels. Guess their type, unless --predict states it or the file declares class names.
     # Emptying cells has replaced the parsed columns, so they are fetched again.
@@ -151,6 +154,20 @@ def vectors_of(
     for sentence in details:
         note(sentence)
     return rows.examples(schema, parts)
+
+
+def _clear_codes(rows: _Rows, names: Iterable[str]) -> MissingCodes:
+    """Empty the cells of these columns that clearly have a code for a missing value, and return the codes."""
+    codes = {}
+    for name, content in rows.contents.of(names).items():
+        # The value labels of a file say what its codes mean.
+        is_plain = content.kind == "number" and content.numbers.ndim == 1 and name not in rows.table.value_labels
+        if is_plain and (found := clear_codes_among(content.numbers)):
+            codes[name] = found
+    if rows.clear(codes):
+        cells = [f"{name}={code:g}" for name, found in codes.items() for code in found]
+        rows.note(f"read as missing values: {some_of(cells, 20)}")
+    return codes
 
 
 def _with_missing_codes(column: Column, codes: MissingCodes) -> Column:

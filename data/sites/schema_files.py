@@ -109,7 +109,7 @@ def _table_fields(file: SchemaFile) -> dict[str, Any]:
     _check_table(file, len(classes))
     names = file.value_names
     scales = _known_scales(file)
-    columns = tuple(_with_imputation(column, scales) for column in file.columns)
+    columns = tuple(_with_imputation(_in_its_century(column), scales) for column in file.columns)
     # All sites receive this schema. The list of unused columns would reveal to each what the others record.
     table = file.table.model_copy(update={"columns": columns, "left_out": ()})
     # "scaling": null turns standardisation off. If the field is absent, as in a handwritten schema, it is derived.
@@ -160,6 +160,17 @@ def _known_scales(file: SchemaFile) -> dict[str, tuple[float, float]]:
         stored = dict(zip(scaling.columns or file.value_names, stored_scales, strict=False))
         scales |= {name: scale for name, scale in stored.items() if scale != _UNSCALED}
     return scales
+
+
+def _in_its_century(column: Column) -> Column:
+    """Move a `first` day back that lies after `last`. Summaries take two-digit years for 1969 to 2068."""
+    if not isinstance(column, DateColumn) or not column.last or len(column.first) != len(column.last):
+        return column
+    if column.first <= column.last:
+        return column
+    year = int(column.first[:4]) - 100
+    day = column.first[5:].replace("02-29", "02-28")
+    return column.model_copy(update={"first": f"{year:04}-{day}"})
 
 
 def _with_imputation(column: Column, scales: dict[str, tuple[float, float]]) -> Column:

@@ -98,7 +98,7 @@ Problem = Literal[
 ]
 PROBLEMS: dict[Problem, str] = {
     "missing_column": "it lacks or withholds a column",
-    "unreadable_column": "a column of its table has another type",
+    "unreadable_column": "a column of its table has another type, or cells with two readings",
     "other_unit": "a column of its table has another unit",
     "unknown_class": "it has a class that the run lacks",
     "unfit_data": "its data do not fit the model",

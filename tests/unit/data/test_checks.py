@@ -215,7 +215,10 @@ def test_copies_of_rows_and_texts(r):
 @pytest.mark.parametrize("code", [-9, -1, 999, 0, -999.9, 65535])
 def test_a_code_becomes_a_missing_value_in_later_tables_too(code, r):
     rows = plain(r, chol=np.where(r.random(N) < 0.2, code, r.integers(150, 300, N)))
-    settle(rows, "codes", f"--gap-code chol={code}")
+    if code in (-9, 999, -999.9):
+        assert findings(rows) == ()
+    else:
+        settle(rows, "codes", f"--gap-code chol={code}")
     run(rows, "--like d/users -o later")
     assert np.abs(load_dataset(Path("later")).examples[:, 2]).max() < 2.2
 

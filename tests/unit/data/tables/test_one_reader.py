@@ -157,6 +157,13 @@ def test_a_stored_schema_that_skipped_incomplete_rows_imputes_the_mean_of_its_tr
     assert not flagged_values(schema, None)
 
 
+@pytest.mark.parametrize(("code", "codes"), [(999, (999,)), (-9, (-9,)), (-1, ()), (0, ())])
+def test_a_customary_code_far_from_all_values_is_a_missing_value(code, codes, tmp_path):
+    found = with_column([code if row % 16 == 0 else 100 + row % 60 for row in range(200)], tmp_path)
+    assert first_column(found).gap_codes == codes
+    assert (code in found.users.values[:, 0]) == (not codes)
+
+
 def test_a_row_of_units_is_no_example(tmp_path):
     rows = "".join(f"{row},{20 + row * 7 % 50},{row * 11 % 90}.5,{row % 2}\n" for row in range(2, 40))
     found = prepared(f"visit,age,sugar,label\n1,years,mg/dl,0/1\n{rows}", tmp_path)
