@@ -37,7 +37,7 @@ class LearnedClasses:
         self._labels: set[int | None] = set()
         """The labels in the tasks of simulated users, and the classes of sites."""
         self._lacks_labels = False
-        """Whether somebody has trained on examples whose classes the server does not know."""
+        """Whether a user has trained on examples whose classes the server does not know."""
         self._has_examples = False
         """Whether the labeller has seen examples. A simulation of users without any has placeholders in its tasks."""
         self._site_trains: dict[str, bool] = {}

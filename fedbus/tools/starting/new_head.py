@@ -17,7 +17,7 @@ from fedbus.tools.starting.request import RunRequest
 
 
 class _Obstacle(Exception):
-    """Class sums would refuse or ignore a part of the request. The argument says which."""
+    """Class sums would refuse or ignore a part of the request. The argument is the reason."""
 
 
 def has_new_linear_head(artifacts: Path) -> bool:

@@ -91,6 +91,7 @@ METRICS = results.UpdateMetrics(
 LINE = fits.Characteristic(column=TEXT[:200], level=TEXT[:200], rows=results.LARGEST_COUNT, mean=LARGE, deviation=LARGE)
 REMARK = fits.Remark(kind="missing_misfits", column=TEXT[:200], rows=results.LARGEST_COUNT)
 GROUP = fits.CalibrationGroup(outcome=49, rows=results.LARGEST_COUNT, predicted=LARGE, observed=LARGE)
+CLASS_INDICES = (class_sums.MAX_LISTED_CLASSES - 1,) * class_sums.MAX_LISTED_CLASSES
 HEAD = dict.fromkeys(("answers", "trusted", "doubted"), results.LARGEST_COUNT) | {"first_removable": 1_000_000}
 FIRST_HEAD = class_sums.FirstHead(**HEAD, classes=results.LARGEST_COUNT, features=results.LARGEST_COUNT)
 FIELDS: dict[str, Any] = {
@@ -101,9 +102,13 @@ FIELDS: dict[str, Any] = {
         study=fits.StudyEnd(result=REF, whole=REF, analyses=100, refused=100),
     ),
     "sums": fits.MAX_SUMS,
-    "head": class_sums.HeadCounts(**HEAD),
+    "head": class_sums.HeadCounts(**HEAD, unlearned=CLASS_INDICES),
     "while_labelling": True,
     "new_head": True,
+    "untrained": True,
+    "usual_norm": 1.2345678901234567e30,
+    "unlearned": CLASS_INDICES,
+    "has_learned_nothing": True,
     "without": class_sums.Removal(
         rounds=(1_000_000,) * class_sums.MAX_REMOVED, visitors=(NAME,) * class_sums.MAX_REMOVED
     ),
@@ -210,6 +215,7 @@ SPECIAL: dict[str, dict[str, Any]] = {
     "model.published": {"model": REF},
     "model.evaluated": {"model": "f" * 64, "users": (NAME,) * events.MAX_SITES},
     "user.joined": REAL_USER
+    | {"classes": CLASS_INDICES}
     | {"attempt": events.MAX_JOINS, "held_out": results.LARGEST_COUNT, "column": TEXT[:200], "doubts": tuple(DOUBTS)}
     | {"fit": FIT_ANSWER},
     "user.evaluated": REAL_USER | {"model": "f" * 64, "score": SCORE, "alone": SCORE, "sums": REF},

@@ -44,6 +44,8 @@ export function OwnTexts({
     void list.convertTo(format, (chosen) => writeTokens(encodeTexts(chosen, texts.tokens, encoder.encode)));
   }, [list, encoder]);
   const addFiles = (files: readonly File[]): void => void addLines(list, files);
+  const unlearned = run.playback.latestData('fedbus.run.finished')?.unlearned ?? [];
+  const known = texts.classes.filter((_, index) => !unlearned.includes(index));
   const submit = (event: Event): void => {
     event.preventDefault();
     const { value } = input.current!;
@@ -64,7 +66,7 @@ export function OwnTexts({
     >
       <p class="lead">
         Write a text, or add a file with one text in each line. The model knows these classes:{' '}
-        {shortList(texts.classes, MAX_LISTED_CLASSES)}.
+        {shortList(known, MAX_LISTED_CLASSES)}.
       </p>
       {problem !== '' && <Problem>The run's tokenizer cannot be used: {problem}</Problem>}
       <form class="text-form" onSubmit={submit}>
