@@ -65,7 +65,8 @@ def missing_defence(started: RunStarted) -> str:
     if not config.population.shares_model:
         if config.protection is not None:
             return "without secure aggregation, whose sums one client can spoil"
-        is_robust = is_defended(config) and not config.sends_sums
+        # A fixed limit of the norm does not count, because it can be of any size.
+        is_robust = is_defended(config.model_copy(update={"max_update_norm": None})) and not config.sends_sums
         return "" if is_robust else "with --clip-to-median 1.5 or a robust strategy"
     # With a test set, pages get no model that is clearly worse.
     if config.has_held_out:

@@ -56,6 +56,7 @@ async def test_a_public_token_and_an_undefended_run_exclude_each_other_in_either
             "--held-out",
         ),
         ({}, 0, "--clip-to-median"),
+        ({"max_update_norm": 1e9}, 0, "--clip-to-median"),
         ({"clip_to_median": 1.5}, 0, ""),
         ({"protection": {"epsilon": 8}}, 0, "without secure aggregation"),
     ],
