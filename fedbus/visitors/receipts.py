@@ -3,7 +3,7 @@
 A page sends only the lost updates again. The receipt is final once the round has a model or has failed. It follows from
 the stream alone, so all gateways give the same one, also after a restart.
 
-A digest could confirm a guess of an update's examples. So only the visitor gets it, who alone knows its name.
+A digest could confirm a guess of an update's examples. So a request needs the visitor's secret name.
 """
 
 from __future__ import annotations

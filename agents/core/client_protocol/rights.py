@@ -48,7 +48,7 @@ _WATCHERS: set[Bearer] = {"watch", "train", "run watch", "run train", "admin"}
 _TRAINERS: set[Bearer] = {"train", "run train", "phone", "admin"}
 _PARTIES: set[Bearer] = {"site", "research", "help"}
 _PUBLIC: set[Bearer] = {"run watch", "run train"}
-"""The tokens that may stand in a web page."""
+"""The tokens that a web page may publish."""
 RIGHTS: dict[Kind, set[Bearer]] = {
     "list": {*_WATCHERS, "phone", "viewer"},
     "outline": {*_WATCHERS, *_PARTIES, "phone", "viewer"},

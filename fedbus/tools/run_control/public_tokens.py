@@ -29,7 +29,7 @@ class UndefendedRunError(FedbusError):
 async def check_new_token(bus: Bus, record: TokenRecord) -> None:
     """Raise UndefendedRunError if a token is public, and its run has started without a defence."""
     origin = _public_origin(record)
-    if origin is None:
+    if origin is None or record.run is None:
         return
     start = await bus.find(filter_of(RunStarted, run=record.run))
     started = start.event.data if start else None
@@ -82,4 +82,7 @@ def _public_origin(record: TokenRecord) -> str | None:
     """Return an origin on another machine whose pages can train with this token, if there is one."""
     if record.role != "train" or record.ended(datetime.now(UTC)):
         return None
-    return next((origin for origin in record.origins if not is_loopback(urlsplit(origin).hostname or "")), None)
+    for origin in record.origins:
+        if not is_loopback(urlsplit(origin).hostname or ""):
+            return origin
+    return None
