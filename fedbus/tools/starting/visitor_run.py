@@ -6,7 +6,10 @@ The operator can add held-out examples, and with class sums also trusted ones.
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import compress
 from pathlib import Path
+
+import numpy as np
 
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
@@ -17,8 +20,10 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.class_texts import class_texts
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.class_sums.settings import OPTION
-from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
+from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset, write_dataset
+from fedbus.data.example_groups import in_groups_of
 from fedbus.data.preparing.options import Preparation
+from fedbus.data.preparing.related import copies_of
 from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import number_of, some_of
 from fedbus.tools.run_control.data_checks import DataMismatchError, check_fit, check_labelled
@@ -88,6 +93,9 @@ class RunWithVisitors(RunKind):
         if trusted := request.source(fields.TRUSTED):
             sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", self._listener))
             _check_trusted(sources, trusted, self._listener)
+        if sources.held_out and sources.trusted:
+            tested = _without_trusted(sources.held_out, sources.trusted, folder / "tested", self._listener)
+            sources = replace(sources, held_out=tested)
         return sources
 
 
@@ -147,7 +155,6 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
     The run leaves out answers that contradict the trusted examples, so it would leave out all those of such a class.
     """
     trusted = sources.trusted
-    held_out = sources.held_out
     assert trusted is not None
     if len(trusted) > MAX_TRUSTED:
         raise DataMismatchError(
@@ -158,9 +165,20 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
     if missing:
         raise DataMismatchError(f"{path} has no example of {some_of(missing)}", hint="give about five of each class")
     listener.note(f"{path}: read {number_of(len(trusted), 'trusted examples')}")
-    trusted_bytes = {example.tobytes() for example in trusted.examples}
-    if held_out is not None and any(example.tobytes() in trusted_bytes for example in held_out.examples):
-        listener.warn(f"warning: some test examples are also in {path}, so the scores will be too high")
+
+
+def _without_trusted(held_out: Dataset, trusted: Dataset, folder: Path, listener: PreparationListener) -> Dataset:
+    """Return the held-out examples that equal no trusted one, because the model learns from those."""
+    columns = trusted.manifest.table.columns if trusted.manifest.table else ()
+    copies = copies_of(np.concatenate([trusted.examples, held_out.examples]), columns)
+    is_new = ~in_groups_of(copies, slice(len(trusted)))[len(trusted) :]
+    if is_new.all():
+        return held_out
+    if not is_new.any():
+        raise DataMismatchError("all test examples are also trusted ones", hint="pass others as `sources.held_out`")
+    listener.note(f"left out {number_of(int((~is_new).sum()), 'test examples')} that the run also trusts")
+    entries = compress(held_out.manifest.entries, is_new)
+    return Dataset(folder, write_dataset(folder, held_out.manifest, entries, held_out.examples[is_new]))
 
 
 def _labelled(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:

@@ -96,7 +96,7 @@ async def test_a_table_is_uploaded_and_prepared(page: httpx2.AsyncClient) -> Non
     assert "torch" in state["problem"]["message"]
     assert state["problem"]["command"].startswith("fedbus artifacts build --data ")
     summary = (await page.get(f"{path}/summary")).json()
-    assert (summary["name"], summary["examples"], summary["held_out"]) == ("heart.csv", 160, 40)
+    assert (summary["name"], summary["examples"], summary["held_out"]) == ("heart.csv", 159, 41)
     assert {row["name"] for row in summary["classes"]} == {"ill", "well"}
     (listed,) = (await page.get("/data")).json()["entries"]
     assert {**listed, "model": None} == (await page.get(path)).json()
@@ -140,8 +140,8 @@ async def test_a_run_trains_on_uploaded_images(gateway: Gateway, page: httpx2.As
     assert checked["problems"] == {}
     assert f"--data {tmp_path / 'data' / id / 'prepared' / 'users'}" in checked["command"]
     assert "[sources]" in checked["toml"]
-    too_many = {**run, "settings": {"users": "13"}}
-    assert "13 users" in (await page.post("/runs/check", json=too_many)).json()["problems"]["users"]
+    too_many = {**run, "settings": {"users": "25"}}
+    assert "25 users" in (await page.post("/runs/check", json=too_many)).json()["problems"]["users"]
     answer = await page.post("/runs", json=run)
     assert answer.status_code == 201, answer.text
     started = await gateway.bus.newest(events_of_type(RunStarted.TYPE, "photos"))

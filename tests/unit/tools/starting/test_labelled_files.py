@@ -67,3 +67,15 @@ def test_an_error_names_the_file_and_what_to_change_in_it(read, file, header, ro
     assert file.name in raised.value.message
     assert advice in raised.value.hint
     assert "--" not in raised.value.hint
+
+
+def test_trusted_texts_are_left_out_of_the_test_set(built_once, tmp_path):
+    rows = [f"we have {count} {name},{name}" for count in ("a", "no") for name in CLASSES]
+    files = {"trusted": tmp_path / "trusted.csv", "held_out": tmp_path / "test.csv"}
+    for file, count in zip(files.values(), (3, 6), strict=True):
+        file.write_text("\n".join(["text,label", *rows[:count]]))
+    settings = {"visitors": 5, "strategy": "class-sums", "sources": files}
+    request = request_of(settings, None, built_encoder(built_once) / "artifacts")
+    with closing(RunPreparer()) as preparer:
+        sources = preparer.prepare(replace(request, is_live=True)).sources
+        assert (len(sources.trusted), len(sources.held_out.examples)) == (3, 3)

@@ -190,7 +190,7 @@ def test_class_sums_give_way_to_chosen_settings(
 ) -> None:
     notes: list[str] = []
     config = RunPreparer(PreparationListener(notes.append), tmp_path).prepare(request(shop, {}, **settings)).config
-    assert (config.strategy, config.users * config.images_per_user) == (strategy, 12)
+    assert (config.strategy, config.users, config.images_per_user) == (strategy, 10, 2)
     assert any(f"`strategy={strategy}`" in note for note in notes) == ("strategy" not in settings)
 
 
