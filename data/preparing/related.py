@@ -61,7 +61,7 @@ def without_related(training: Examples, held_out: Examples, options: SourceOptio
     columns = training.table.columns if training.table else ()
     related = Related(copies_of(np.concatenate([training.values, held_out.values]), columns))
     trained = slice(len(training))
-    # Each user may number its persons anew.
+    # The numbers of persons may begin again for each user.
     if not any(entry.user for entry in training.entries):
         related = _with_persons(related.copies, [training.origin, held_out.origin], options)
     is_left_out = in_groups_of(related.copies, trained)[len(training) :]
@@ -91,7 +91,9 @@ def equal_cells(values: NDArray[Any], columns: Sequence[Column]) -> Iterator[Gro
     """Yield the groups of each column. Pixels and tokens depend too much on each other to count as columns."""
     if values.dtype.kind != "f":
         return
-    spans = [span for _, span in positions_of(columns)] or [slice(at, at + 1) for at in range(values.shape[1])]
+    spans = [span for _, span in positions_of(columns)]
+    if not columns:
+        spans = [slice(position, position + 1) for position in range(values.shape[1])]
     for span in spans:
         yield equal_examples(values[:, span])
 
