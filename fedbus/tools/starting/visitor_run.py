@@ -5,6 +5,7 @@ The operator can add held-out examples, and with class sums also trusted ones.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from itertools import compress
 from pathlib import Path
@@ -14,6 +15,7 @@ import numpy as np
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_kinds import has_class_sums
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.runtime.errors import WrongUsageError
@@ -141,12 +143,17 @@ def _check_request(request: RunRequest) -> None:
 
 def _with_defaults(request: RunRequest) -> RunRequest:
     """Add the defaults for visitors, and record whether the server has examples to evaluate on."""
-    # In a protected run, the server cannot see single updates to clip them.
-    needs_clipping = not (_has_class_sums(request) or request.draft.is_on(PROTECTION))
-    if needs_clipping:
-        request = request.with_defaults(*CLIPPING)
+    if not _has_class_sums(request):
+        request = request.with_defaults(*_training_defaults(request.draft))
     has_held_out = request.source(fields.HELD_OUT) is not None
     return request.with_defaults(fields.ROUNDS.to(NO_LAST_ROUND)).changed(fields.HAS_HELD_OUT.to(has_held_out))
+
+
+def _training_defaults(chosen: Draft) -> Sequence[Draft]:
+    if not chosen.is_on(PROTECTION):
+        return CLIPPING
+    # The server cannot clip masked updates. A task's duration would reveal how many examples were misclassified.
+    return () if fields.AUGMENTED_COPIES in chosen else (fields.TRAIN_ON.to("all"),)
 
 
 def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListener) -> None:

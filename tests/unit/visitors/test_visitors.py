@@ -42,6 +42,11 @@ def test_a_round_waits_through_any_number_of_deadlines_without_a_timer(clients):
     assert (state.decide(YEARS_LATER), state.next_decision_at()) == (None, None)
 
 
+def test_protected_visitors_train_on_all_examples_so_that_their_time_reveals_no_errors():
+    assert config_of().steps.select == "mismatched"
+    assert config_of(visitors=100, protection=True).steps.select == "all"
+
+
 def test_a_period_ends_only_with_the_quorum():
     period = {"quorum": 2, "asynchronous": {"period_s": 600}}
     assert round_with("a", **period).decide(YEARS_LATER) is None
