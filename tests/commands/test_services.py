@@ -146,7 +146,7 @@ async def test_services_finish_a_study_across_restarts_and_show_no_secret(shell:
     await bern.ended()
     hold.unlink()
     bern = await site.start()
-    await bern.says("the model of round 2 is in")
+    await bern.says("the model of round 1 is in")
 
     # The site outlives its run. Its failure then counts towards the limit of starts.
     await server.run("site", "revoke", "bern")

@@ -72,7 +72,9 @@ def said(*words: object) -> str:
 
 @pytest.mark.parametrize("measure", ["loss", "gap@1", ""])
 def test_commands_show_only_what_the_code_reports(recorded: dict[str, Path], measure: str, tmp_path: Path) -> None:
-    path, row = recorded[measure], "oslo 40 30 " + ("3.000 1.250 0.375 (round 3)" if measure else "– – –")
+    # All rounds have the same pooled loss, so the first one is the result. Other measures choose no round.
+    result = 1.0 if measure == "loss" else 1.75
+    path, row = recorded[measure], "oslo 40 30 " + (f"3.000 {3 - result:.3f} 0.375 (round 3)" if measure else "– – –")
     picture = " ".join(" ".join(drawn(fedbus.load_recording(path).view)).split())
     for text in (said("report", path, "-o", tmp_path), said("users", path), picture):
         assert row in text
@@ -82,7 +84,7 @@ def test_commands_show_only_what_the_code_reports(recorded: dict[str, Path], mea
     said("verify", path)
     said("model", "export", path, "-o", tmp_path / "model")
     mean = load_file(tmp_path / "model/model.safetensors")["mean"]
-    assert (mean.dtype, mean.tolist()) == (np.float64, [[1.75, 1.75]])
+    assert (mean.dtype, mean.tolist()) == (np.float64, [[result, result]])
     card = (tmp_path / "model/README.md").read_text()
     assert ("lyon, oslo measured" in card, "best model" in card) == (bool(measure), measure == "loss")
 

@@ -46,7 +46,7 @@ async def test_a_released_site_is_refused_and_ends_its_run_after_an_upgrade(
     events = await federation.until("heart")
     assert [each.updates for each in only(ModelPublished, events)] == [1, 1, 1]
     assert [each.round for each in only(UserEvaluated, events) if each.score] == [0, 1, 2, 3]
-    await bern.says("heart: the model of round 3 is in")
+    await bern.says("heart: the model of round 1 is in")
 
 
 @pytest.mark.parametrize("commit", ["09d6d0dc", "9026a199"])

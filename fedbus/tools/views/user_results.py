@@ -201,7 +201,9 @@ def _on_held_back(events: Sequence[Stored], labelled: LabelledUsers, until: int 
     updates_by_model = Counter(update.base_model for update in comparable if update.base_model != base)
     common_models = [model for model, count in updates_by_model.items() if 2 * count >= len(labels)]
     common_rounds = [round_of_model.get(model, 0) for model in common_models]
-    newest = max((number for number in common_rounds if until is None or number <= until), default=0)
+    if until is not None:
+        common_rounds = [number for number in common_rounds if number <= until]
+    newest = max(common_rounds, default=0)
     if not newest:
         return None
     with_newest = {update.user: update for update in comparable if round_of_model.get(update.base_model) == newest}

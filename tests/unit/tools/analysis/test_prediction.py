@@ -43,8 +43,10 @@ def model(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def result_in(run: Path) -> dict:
-    return json.loads((run / "report.json").read_bytes())["result"]
+def score_of_result(run: Path) -> dict:
+    """Return the scores of the result's round on all test examples."""
+    report = json.loads((run / "report.json").read_bytes())
+    return next(scores for scores in report["rounds"] if scores["round"] == report["result"]["round"])
 
 
 def test_unreadable_files_are_named_and_the_others_predicted(model: Path, tmp_path: Path) -> None:
@@ -119,7 +121,7 @@ def test_a_photo_without_a_known_grey_range_is_named(model: Path, tmp_path: Path
 
 def write_flats(path: Path, seed: int) -> pd.DataFrame:
     draw = np.random.default_rng(seed)
-    flats = pd.DataFrame({"area": draw.normal(80, 20, 300).round(1), "town": draw.choice(["Bonn", "Ulm"], 300)})
+    flats = pd.DataFrame({"area": draw.normal(80, 20, 300).round(4), "town": draw.choice(["Bonn", "Ulm"], 300)})
     flats["rent"] = (10 * flats.area + 200 * (flats.town == "Ulm") + draw.normal(0, 60, 300)).round(2)
     flats["dear"] = np.where(flats.rent > 900, "dear", "cheap")
     flats.to_csv(path, index=False)
@@ -153,7 +155,7 @@ def test_rows_without_labels_get_the_score_of_the_run(fit: tuple, label: str, tm
     *answers, with_missing = predicted(run, tmp_path / "rows.csv")
     assert with_missing["row"] == "302"
     assert all(with_missing.values()) == (not fit)
-    score = result_in(run)["score"]
+    score = score_of_result(run)
     if label == "dear":
         assert np.mean([row["class"] for row in answers] == new.dear) == pytest.approx(score["accuracy"])
     else:
@@ -204,7 +206,7 @@ def test_texts_in_a_table_on_lines_and_in_files_get_the_accuracy_of_the_run(
     typed("simulate", "--data", tmp_path / "d" / "users", *artifacts, *ONE_WORKER, "--rounds", 2, "-o", run)
     new = pd.read_csv(tmp_path / "new.csv")
     classes = [row["class"] for row in predicted(run, tmp_path / "new.csv")]
-    assert np.mean(classes == new.label) == pytest.approx(result_in(run)["score"]["accuracy"], abs=0.02)
+    assert np.mean(classes == new.label) == pytest.approx(score_of_result(run)["accuracy"], abs=0.02)
 
     (tmp_path / "lines.txt").write_text("\r\n".join([*new.text, "", "prize"]), "utf-16")
     on_lines = predicted(run, tmp_path / "lines.txt")
