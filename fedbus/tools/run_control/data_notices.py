@@ -17,7 +17,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
 from fedbus.agents.runtime.location import SEEN_BY_EDGES, read_edge
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import FedbusError
-from fedbus.data.wording import listed, number_of
+from fedbus.data.wording import listed
 from fedbus.tools.own_code.source import Source
 from fedbus.tools.run_control.code_notices import code_notices
 from fedbus.tools.run_control.data_defaults import PartitionChoice
@@ -94,11 +94,6 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
                 lines.append(small_images_warning(manifest_in(sources.users).image))
         elif not edges:
             return []
-        elif local_users > 0:
-            lines.append(
-                f"The bundled sample adds {number_of(local_users, 'users')} to those of the sites; --users 0 "
-                f"(users = {config.users - local_users} in files and programs) trains only at the sites."
-            )
         if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
             lines.append("The models are evaluated on the bundled sample; `sources.held_out` names your own.")
         warnings = [DataNotice(line, is_warning=True) for line in lines if line]

@@ -7,6 +7,7 @@ from dataclasses import replace
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.location import read_edge
 from fedbus.data.errors import PreparationError
 from fedbus.tools.run_control.counts import convert_counts, quorum_count
 from fedbus.tools.run_control.manifest_cache import manifest_in
@@ -92,7 +93,7 @@ class RunOnServer(RunKind):
 
     def _with_data(self, request: RunRequest) -> RunRequest:
         """Return the request with prepared data, artifacts, a partition and a quorum that suit each other."""
-        request = self._data.with_datasets(request)
+        request = self._data.with_datasets(_without_sample_beside_edges(request))
         request = self._data.with_artifacts_and_partition(request)
         if request.conventions.converts_counts:
             # A run's config needs the quorum as a fraction. Its ``users`` must also include those at edges, whom the
@@ -108,6 +109,16 @@ class RunOnServer(RunKind):
             self._workspace.note_once(recommendation.sentence(subject))
             request = request.changed(recommendation.draft)
         return request
+
+
+def _without_sample_beside_edges(request: RunRequest) -> RunRequest:
+    """Let only the users of edge sites train, unless the request asks for users or data on the server."""
+    draft = request.draft
+    edges = draft.get(fields.EDGES)
+    if not edges or fields.USERS in draft or fields.DATA in draft or STORED_OBJECTS in draft:
+        return request
+    at_edges = sum(len(read_edge(request.folder / edge).users) for edge in edges)
+    return request.changed(fields.USERS.to(0 if request.conventions.converts_counts else at_edges))
 
 
 def check_sources(request: RunRequest) -> None:

@@ -30,6 +30,8 @@ from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources, objects_of
 from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.tools.starting.request import OPTIONS, RUN_FILE, Conventions, RunRequest
 
 UNUSED = "The run uses 6 of the 30 training examples of mine"
 
@@ -111,11 +113,16 @@ def test_the_sample_has_wrong_labels_and_no_notice() -> None:
 @pytest.mark.parametrize("users", [2, 5], ids=["sites alone", "with the sample"])
 def test_a_run_with_sites_has_no_wrong_labels_and_names_what_comes_from_the_sample(site: str, users: int) -> None:
     assert resolve_settings({"users": users, "sources": {"sites": [site]}}, Path()).config.labelling.error_rate == 0
-    unused, *added, evaluated, seen = said(users=users, sources={"sites": [site]})
+    unused, evaluated, seen = said(users=users, sources={"sites": [site]})
     assert unused.startswith("Site lyon uses 20 of its 30 examples")
-    assert [line.startswith("The bundled sample adds 3 users") for line in added] == [True] * (users > 2)
     assert "evaluated on the bundled sample" in evaluated
     assert seen == SEEN_BY_EDGES
+
+
+@pytest.mark.parametrize("conventions", [OPTIONS, RUN_FILE])
+def test_a_run_with_sites_gets_no_users_from_the_sample_by_default(site: str, conventions: Conventions) -> None:
+    request = RunRequest.from_settings({"sources": {"sites": [site]}}, conventions)
+    assert RunPreparer().prepare(request).config.users == 2
 
 
 def test_the_file_of_an_earlier_site_works(own: Path, site: str) -> None:
