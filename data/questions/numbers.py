@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
 from fedbus.data.questions.column import AskedColumn, OpenQuestion
 from fedbus.data.tables.notation import is_ambiguous
 from fedbus.data.tables.schema import ContinuousLabel, NumberColumn
-from fedbus.data.tables.single_cells import Floats, values_of
 from fedbus.data.tables.table import Cells
 
 _THOUSAND = 1_000
@@ -30,28 +30,34 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
     texts = [*filter(has_sign, column.texts)]
     if not texts:
         return
-    texts = [text for text, number in zip(texts, _numbers(texts, column), strict=True) if not np.isnan(number)]
-    if doubtful := _doubtful_thousands([text for text in texts if separator in text], column):
+    numbers = _numbers_by_cell(column)
+    texts = [text for text in texts if not math.isnan(numbers[text])]
+    if doubtful := _doubtful_thousands([text for text in texts if separator in text], numbers, column):
         yield OpenQuestion("thousands", doubtful)
     negative = [*filter(_GRADE_OR_REMARK.fullmatch, texts)]
     # With a lower limit, they are either expected or do not fit.
     if negative and np.isinf(column.answers.low):
         yield OpenQuestion("minus", negative)
-    if mixed := _of_several_currencies(texts) or _beside_fractions(texts, column):
+    if mixed := _of_several_currencies(texts) or _beside_fractions(texts, numbers, column):
         yield OpenQuestion("mixed", mixed)
 
 
-def _numbers(texts: Sequence[str], column: AskedColumn) -> Floats:
-    return values_of(column.declared, Cells(texts, np.arange(len(texts))), column.notation)
+def _numbers_by_cell(column: AskedColumn) -> dict[object, float]:
+    cells = column.read.source
+    assert isinstance(cells, Cells)
+    # Equal cells have equal values, so any of their rows will do. The last element takes those of missing values.
+    numbers = np.full(len(cells.values) + 1, np.nan)
+    numbers[cells.codes] = column.read.values
+    return dict(zip(cells.values, numbers.tolist(), strict=False))
 
 
-def _doubtful_thousands(texts: Sequence[str], column: AskedColumn) -> Sequence[str]:
+def _doubtful_thousands(texts: Sequence[str], numbers: Mapping[object, float], column: AskedColumn) -> Sequence[str]:
     """Return cells such as 1,234, unless the column or its range shows that they are whole numbers."""
     if not texts or not all(map(is_ambiguous, texts)):
         return []
     sizes = np.abs(column.values)
     has_hundreds = ((sizes >= _THOUSAND / 10) & (sizes < _THOUSAND)).any()
-    whole = _numbers(texts, column)
+    whole = np.array([numbers[text] for text in texts])
     answers = column.answers
     may_be_fractions = (whole / _THOUSAND >= answers.low).all()
     # An upper limit either expects thousands, or makes them cells that do not fit.
@@ -61,15 +67,15 @@ def _doubtful_thousands(texts: Sequence[str], column: AskedColumn) -> Sequence[s
 
 def _of_several_currencies(texts: Sequence[str]) -> list[str]:
     """Return a cell in each currency, if there are several."""
-    examples = {_CURRENCIES.get(sign, sign): text for text in texts for sign in _CURRENCY.findall(text)}
-    return [*examples.values()] if len(examples) > 1 else []
+    signs = {_CURRENCIES.get(sign, sign): sign for sign in dict.fromkeys(_CURRENCY.findall(" ".join(texts)))}
+    return [next(text for text in texts if sign in text) for sign in signs.values()] if len(signs) > 1 else []
 
 
-def _beside_fractions(texts: Sequence[str], column: AskedColumn) -> list[str]:
+def _beside_fractions(texts: Sequence[str], numbers: Mapping[object, float], column: AskedColumn) -> list[str]:
     """Return the percentages of a column whose other numbers are fractions, as a spreadsheet stores 50 %."""
     percentages = [text for text in texts if text.endswith("%")]
     if not percentages:
         return []
-    others = column.values[~np.isnan(column.values) & ~np.isin(column.values, _numbers(percentages, column))]
+    others = column.values[~np.isnan(column.values) & ~np.isin(column.values, [numbers[text] for text in percentages])]
     are_fractions = (others % 1 != 0).any() and (np.abs(others) <= 1).all()
     return percentages if are_fractions else []

@@ -69,12 +69,10 @@ def test_missing_values_of_every_kind_are_recognised(tmp_path: Path) -> None:
     table.loc[5, "weight"] = np.nan
     table.loc[6, "target"] = None
     dataset = fedbus.prepare(table, tmp_path)
-    assert {(skipped.source, skipped.reason.split()[-1]) for skipped in dataset.summary.skipped} == {
-        ("row 4", "age"),
-        ("row 5", "seen"),
-        ("row 6", "weight"),
-        ("row 7", "target"),
-    }
+    assert [(skipped.source, skipped.reason.split()[-1]) for skipped in dataset.summary.skipped] == [
+        ("row 7", "target")
+    ]
+    assert "imputed missing values in age (1), weight (1), seen (1)" in str(dataset)
     table.columns = pandas.Index(["a", "a", *table.columns[2:]])
     with pytest.raises(TableError, match="several columns named a"):
         fedbus.prepare(table)

@@ -219,8 +219,8 @@ def test_the_program_names_a_missing_column(tmp_path, monkeypatch) -> None:
 def test_the_program_predicts_nothing_for_empty_rows_and_ignores_spaces_in_the_header(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     column = NumberColumn(name="radius", low=0, high=9, gap=4)
-    assert numbers_in("id, radius \n-,-\na, 1\n  \nb,\n,\n", column, ".") == [1, 4]
-    assert re.findall(r"row (\d) is left out: it is empty", capsys.readouterr().out) == ["2", "4", "6"]
+    assert numbers_in("id, radius \n-,-\na, 1\n  \nb,\n,\n", column, ".") == [4, 1, 4]
+    assert re.findall(r"row (\d) is left out: it is empty", capsys.readouterr().out) == ["4", "6"]
 
 
 def numbers_read(column: Column, decimal: str, cells: list[str]) -> list[float]:
