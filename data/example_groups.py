@@ -22,6 +22,8 @@ _LARGEST_SMALL_GROUP = 3
 """Groups of up to this size fit either side, however few examples there are."""
 _TIMES_CHANCE = 3
 """Equal rows are copies if they are this many times as frequent as independent columns would make them."""
+_UNLIKELY = 0.05
+"""Equal rows are surely copies if chance would give fewer than this many of them."""
 
 
 class Related(NamedTuple):
@@ -71,15 +73,17 @@ def sizes_of(groups: Groups) -> NDArray[np.intp]:
     return np.bincount(groups)[groups]
 
 
-def copies_among(equal: Groups, columns: Iterable[Groups] = ()) -> Groups:
+def copies_among(equal: Groups, columns: Iterable[Groups] = (), *, only_sure: bool = False) -> Groups:
     """Return the groups of `equal` examples without those that are equal by chance. See `are_equal_by_chance`."""
-    return np.where(are_equal_by_chance(equal, columns), np.arange(len(equal)), equal)
+    by_chance = are_equal_by_chance(equal, columns, only_sure=only_sure)
+    return np.where(by_chance, np.arange(len(equal)), equal)
 
 
-def are_equal_by_chance(equal: Groups, columns: Iterable[Groups] = ()) -> NDArray[np.bool]:
+def are_equal_by_chance(equal: Groups, columns: Iterable[Groups] = (), *, only_sure: bool = False) -> NDArray[np.bool]:
     """Return which examples equal others without being copies.
 
     `columns` has the groups of equal cells of each column, if the examples are rows. It is read only as far as needed.
+    Keeping a doubtful pair together does no harm, but a caller that removes copies asks for `only_sure` ones.
     """
     sizes = sizes_of(equal)
     is_usual = sizes > max(_LARGEST_SMALL_GROUP, _LARGEST_SHARE * len(equal))
@@ -91,7 +95,8 @@ def are_equal_by_chance(equal: Groups, columns: Iterable[Groups] = ()) -> NDArra
     is_plausible = np.zeros(len(repeated), bool)
     for cells in columns:
         expected *= sizes_of(cells)[repeated] / len(equal)
-        is_plausible = (expected >= 1) & (sizes[repeated] <= _TIMES_CHANCE * expected)
+        is_likely = expected >= (_UNLIKELY if only_sure else 1)
+        is_plausible = is_likely & (sizes[repeated] <= _TIMES_CHANCE * np.maximum(expected, 1))
         if not is_plausible.any():
             break
     is_usual[repeated] |= is_plausible

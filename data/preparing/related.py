@@ -59,7 +59,7 @@ def without_related(training: Examples, held_out: Examples, options: SourceOptio
     if nothing remains.
     """
     columns = training.table.columns if training.table else ()
-    related = Related(copies_of(np.concatenate([training.values, held_out.values]), columns))
+    related = Related(copies_of(np.concatenate([training.values, held_out.values]), columns, only_sure=True))
     trained = slice(len(training))
     # The numbers of persons may begin again for each user.
     if not any(entry.user for entry in training.entries):
@@ -82,9 +82,9 @@ def without_related(training: Examples, held_out: Examples, options: SourceOptio
     return held_out.divided([np.flatnonzero(~is_left_out).tolist()])[0]
 
 
-def copies_of(values: NDArray[Any], columns: Sequence[Column]) -> Groups:
+def copies_of(values: NDArray[Any], columns: Sequence[Column], *, only_sure: bool = False) -> Groups:
     """Return the groups of copies among encoded examples. `columns` are those of a table's vectors."""
-    return copies_among(equal_examples(values), equal_cells(values, columns))
+    return copies_among(equal_examples(values), equal_cells(values, columns), only_sure=only_sure)
 
 
 def equal_cells(values: NDArray[Any], columns: Sequence[Column]) -> Iterator[Groups]:

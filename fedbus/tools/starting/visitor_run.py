@@ -177,7 +177,7 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
 def _without_trusted(held_out: Dataset, trusted: Dataset, folder: Path, listener: PreparationListener) -> Dataset:
     """Return the held-out examples that equal no trusted one, because the model learns from those."""
     columns = trusted.manifest.table.columns if trusted.manifest.table else ()
-    copies = copies_of(np.concatenate([trusted.examples, held_out.examples]), columns)
+    copies = copies_of(np.concatenate([trusted.examples, held_out.examples]), columns, only_sure=True)
     is_new = ~in_groups_of(copies, slice(len(trusted)))[len(trusted) :]
     if is_new.all():
         return held_out

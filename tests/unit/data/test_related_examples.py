@@ -77,6 +77,11 @@ def test_a_second_table_loses_the_rows_and_the_persons_of_the_first(divide):
     assert len(divide(first, later, split="within-users")[1]) == 480
 
 
+def test_a_second_table_keeps_the_few_rows_that_chance_repeats(divide):
+    rows = patients(600).assign(a=lambda rows: rows.a.round(2), b=lambda rows: rows.b > 0)[["a", "b", "label"]]
+    assert len(divide(rows[:300], rows[300:])[1]) == 300
+
+
 def test_equal_photos_are_on_one_side(tmp_path):
     for number in range(60):
         pixels = np.random.default_rng(number % 20).integers(0, 256, (8, 8, 3), np.uint8)
