@@ -5,13 +5,11 @@ The rules need only the distinct values of a column and their counts, which a si
 
 from __future__ import annotations
 
-import re
-
 import numpy as np
 from numpy.typing import NDArray
 
-_USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
-"""Numbers that questionnaires use as codes, such as 97, 98, 99, 777, 888 and -999.9."""
+from fedbus.data.tables.missing_codes import is_usual_code
+
 _DIGIT_CODES = (7, 8, 9)
 """The codes of a column whose values have one digit."""
 _NEGATIVE_CODES = (-1, -7, -8, -9)
@@ -23,11 +21,6 @@ _SHORT_SCALE = 2
 _LONG_SCALE = 5
 _ROWS_BEYOND_LONG_SCALE = 3
 """One 9 stands out among values up to 2. Numbers up to 5 may be counts with a long tail, so they need three."""
-
-
-def is_usual_code(value: float) -> bool:
-    """Return whether a number is a code such as 99 or -888 in many questionnaires."""
-    return _USUAL_CODE.fullmatch(f"{value:.7g}" if value % 1 else f"{value:.0f}") is not None
 
 
 def may_be_code(value: float) -> bool:

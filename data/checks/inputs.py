@@ -13,9 +13,10 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.data.checks.advice import MAX_NAMED, finding, repeated
-from fedbus.data.checks.survey import Column, Survey, words_of
+from fedbus.data.checks.survey import Column, Survey
 from fedbus.data.findings import POOR_INPUTS, Finding
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED
+from fedbus.data.tables.spellings import words_of
 from fedbus.data.tables.useless_columns import (
     ID,
     PERSON_COLUMN,

@@ -11,8 +11,9 @@ from collections.abc import Iterator, Sequence
 
 from fedbus.data.checks.advice import MAX_NAMED, finding, repeated
 from fedbus.data.checks.joint_leaks import Leak, joint_leak
-from fedbus.data.checks.survey import Column, Survey, words_of
+from fedbus.data.checks.survey import Column, Survey
 from fedbus.data.findings import Finding
+from fedbus.data.tables.spellings import words_of
 from fedbus.data.wording import listed
 
 _DECIDING = 0.975

@@ -16,9 +16,10 @@ from enum import Enum, auto
 import numpy as np
 
 from fedbus.data.checks.advice import finding
-from fedbus.data.checks.survey import MIN_PAIRS, Column, Numbers, Survey, typical_distance, words_of
+from fedbus.data.checks.survey import MIN_PAIRS, Column, Numbers, Survey, typical_distance
 from fedbus.data.findings import Finding
 from fedbus.data.splits import MIN_USERS
+from fedbus.data.tables.spellings import words_of
 from fedbus.data.tables.useless_columns import PERSON_COLUMN, is_id, may_be_id
 
 MIN_GROUPS = 10

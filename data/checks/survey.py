@@ -17,6 +17,7 @@ from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOpt
 from fedbus.data.tables.content import Content
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.series import series_of
+from fedbus.data.tables.spellings import words_of
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.tables.useless_columns import may_be_time
 
@@ -53,11 +54,6 @@ _SECOND_SOURCE = 1 << 40
 _TIME_NAME = re.compile(
     r"\b(t|ts|time|timestamp|date|datetime|year|yr|quarter|datum|jahr|month|week|day|hour|period|step)\b"
 )
-
-
-def words_of(name: str) -> str:
-    """Return a name such as `followUp_days` as words in lower case."""
-    return re.sub(r"[\W_]+|(?<=[a-z])(?=[A-Z])", " ", name).lower().strip()
 
 
 def numbered(items: Sequence[Any]) -> tuple[Indices, list[Any]]:

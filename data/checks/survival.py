@@ -11,8 +11,9 @@ import re
 import numpy as np
 
 from fedbus.data.checks.advice import finding
-from fedbus.data.checks.survey import Numbers, Survey, words_of
+from fedbus.data.checks.survey import Numbers, Survey
 from fedbus.data.findings import Finding
+from fedbus.data.tables.spellings import words_of
 from fedbus.data.wording import OTHER_DATA
 
 _DURATION = re.compile(r"t\d?|stop|.*(time|\b(durations?|surv\w*|follow ?up|tenure|days|weeks?|months))\b.*")

@@ -5,7 +5,8 @@ turns the content into examples. Readers return their content by part.
 
 - The request: `options.py`, `earlier.py` for `--like`, and `parts.py` for a source's own parts.
 - Folders: `folders.py` chooses the reader, and `folder_layout.py` finds classes and users in the folders' names.
-- Tables: `table_use.py` decides what one is for. `table_rows.py` makes vectors of it, and `table_images.py` images.
+- Tables: `table_use.py` decides what one is for. `table_rows.py` makes vectors of it with `table_vectors.py`, and
+  `table_images.py` images.
 - Arrays and Python objects: `named_arrays.py` and `in_memory.py`.
 - Texts: `text_examples.py` for classifiers, and `text_windows.py` for language models.
 - Persons and copies, which stay on one side of the split: `related.py`.

@@ -15,7 +15,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.bus.process.systems import shell_word
-from fedbus.data.checks.codes import clear_codes_among
 from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names, unknown_classes_error
 from fedbus.data.dataset import SkippedEntry
 from fedbus.data.errors import TableError
@@ -23,6 +22,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.related import column_of_persons, related_examples
 from fedbus.data.preparing.row_labels import labels_of, row_entries, users_of
+from fedbus.data.preparing.table_vectors import encode
 from fedbus.data.preparing.unit_row import without_unit_row
 from fedbus.data.questions.marks import with_marks_as_values
 from fedbus.data.splits import Splitter
@@ -30,10 +30,11 @@ from fedbus.data.tables.centuries import with_century
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, select_columns
 from fedbus.data.tables.content import Content, Contents, read_as
-from fedbus.data.tables.encode import encode, fillings_of, positions_of
+from fedbus.data.tables.encode import fillings_of, positions_of
 from fedbus.data.tables.imputed_values import with_means
 from fedbus.data.tables.label import check_recurring, find_label
 from fedbus.data.tables.levels import is_continuous, level_name, levels_of, nearest_levels
+from fedbus.data.tables.missing_codes import clear_codes_among
 from fedbus.data.tables.notation import Notation, find_notation, units_in
 from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin

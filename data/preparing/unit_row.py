@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 
 from fedbus.data.preparing.table_use import likely_notation
-from fedbus.data.sites.column_kinds import is_bound
 from fedbus.data.tables.content import Contents
+from fedbus.data.tables.marks import is_bound
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import Note
 

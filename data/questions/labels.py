@@ -9,8 +9,8 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.data.questions.column import AskedColumn, OpenQuestion
-from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_opposite_of_event
 from fedbus.data.tables.label_meanings import ALIVE, meaning_of
+from fedbus.data.tables.outcome_words import may_name_opposite_of_event, names_opposite_of_event
 from fedbus.data.tables.schema import YesNoColumn
 from fedbus.data.tables.single_cells import cells_of, names_listed
 from fedbus.data.tables.table import as_text

@@ -77,7 +77,7 @@ def _count_marks(table: Table, name: str) -> int:
 
 
 def with_negative_tests(table: Table, name: str, content: Content) -> Content:
-    """Return a column's content, in which dashes are words if they stand beside `+` or `present`."""
+    """Return a column's content, in which dashes are words if it also has `+` or `present`."""
     if content.kind != "words" or content.cells is None or DASHES.isdisjoint(content.cells.marks):
         return content
     has_opposite = any(_PRESENT.search(str(word)) for word in content.cells.values)

@@ -68,7 +68,9 @@ def _doubtful_thousands(texts: Sequence[str], numbers: Mapping[object, float], c
 def _of_several_currencies(texts: Sequence[str]) -> list[str]:
     """Return a cell in each currency, if there are several."""
     signs = {_CURRENCIES.get(sign, sign): sign for sign in dict.fromkeys(_CURRENCY.findall(" ".join(texts)))}
-    return [next(text for text in texts if sign in text) for sign in signs.values()] if len(signs) > 1 else []
+    if len(signs) < 2:
+        return []
+    return [next(text for text in texts if sign in text) for sign in signs.values()]
 
 
 def _beside_fractions(texts: Sequence[str], numbers: Mapping[object, float], column: AskedColumn) -> list[str]:

@@ -17,6 +17,7 @@ from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.personal.columns import personal_kind
 from fedbus.data.tables.content import Content, Contents, read_as
+from fedbus.data.tables.marks import is_bound
 from fedbus.data.tables.notation import is_code
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.tables.useless_columns import (
@@ -43,7 +44,6 @@ _MANY_NEIGHBOURS = 20
 about ten repeated values. Only one such column in 20,000 would have none, and be mistaken for a counter."""
 _SURE_SHARE = 0.75
 """Share of neighbours that makes a short column an id. One in 500 columns of 20 ages has half, and no repeat."""
-_BOUND = re.compile(r"(?:[<>]=?|[≤≥])\s*[-+]?[.,]?\d.*")
 _FEWEST_MEASUREMENTS = 5
 """Fewest distinct numbers of a measurement. With fewer, as in 1, 2, 3 and `>3`, the column has categories."""
 _NUMBERS_PER_WORD = 10
@@ -55,11 +55,6 @@ ANY_WORD = Content("words", np.empty(0), Cells(["?"], np.zeros(1, np.int64)))
 def is_named_id(table: Table, name: str) -> bool:
     """Return whether the header alone shows that a column has ids. Its values must not decide that."""
     return name in table.nameless or has_id_name(name)
-
-
-def is_bound(word: str) -> bool:
-    """Return whether a cell is a limit of detection, such as `<5`."""
-    return _BOUND.fullmatch(word) is not None
 
 
 def as_measurements(name: str, contents: Contents) -> Content:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from fedbus.data.sites.column_kinds import is_bound
 from fedbus.data.sites.sums import YES_OR_NO, BySite, SiteColumn, number_in
+from fedbus.data.tables.marks import is_bound
 
 
 def with_common_type(columns: BySite) -> BySite:

@@ -22,7 +22,6 @@ from fedbus.data.sites.codings import other_codings, report_reversed
 from fedbus.data.sites.column_types import guessed_type
 from fedbus.data.sites.noisy_merging import with_opposite
 from fedbus.data.sites.open_points import check_invalid_values, has_unnamed_values, shown_codes
-from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_opposite_of_event, reference_first
 from fedbus.data.sites.remarks import Remarks, sites_that
 from fedbus.data.sites.summary import FEW_VALUES
 from fedbus.data.sites.sums import (
@@ -38,6 +37,7 @@ from fedbus.data.sites.sums import (
 from fedbus.data.sites.units import in_usual_unit
 from fedbus.data.tables.levels import MAX_LEVELS, levels_of
 from fedbus.data.tables.marks import NO_CELLS, YES_CELLS
+from fedbus.data.tables.outcome_words import may_name_opposite_of_event, names_opposite_of_event, reference_first
 from fedbus.data.tables.schema import SPREAD, ClassLabel, ContinuousLabel
 from fedbus.data.wording import Note, listed, number_of, quoted
 

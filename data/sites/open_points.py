@@ -9,10 +9,10 @@ from collections.abc import Sequence
 import numpy as np
 
 from fedbus.data.checks.far_codes import far_codes
-from fedbus.data.sites.column_kinds import is_bound
 from fedbus.data.sites.remarks import entry_of
 from fedbus.data.sites.summary import SHORT_YEARS
 from fedbus.data.sites.sums import BySite, moments, number_in, sites_by_value
+from fedbus.data.tables.marks import is_bound
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn
 from fedbus.data.tables.spellings import category_key

@@ -22,7 +22,6 @@ from numpy.typing import NDArray
 
 from fedbus.data.checks.persons import MIN_GROUPS, Naming, naming_of
 from fedbus.data.checks.repeated_persons import has_many_repeats
-from fedbus.data.checks.survey import words_of
 from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
 from fedbus.data.sites.personal.columns import Personal, kind_of_content
 from fedbus.data.sites.personal.headers import Topic, topics_of
@@ -32,7 +31,7 @@ from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.content import Content
 from fedbus.data.tables.days import is_date
 from fedbus.data.tables.marks import NO, NONE, YES
-from fedbus.data.tables.spellings import plain_label
+from fedbus.data.tables.spellings import plain_label, words_of
 from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
 
 Codes = NDArray[np.int64]

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import re
 
-from fedbus.data.checks.survey import words_of
 from fedbus.data.sites.summary import ColumnSummary
 from fedbus.data.sites.sums import BySite, moments, sites_by_value
-from fedbus.data.tables.spellings import category_key
+from fedbus.data.tables.spellings import category_key, words_of
 
 _REGION_NAME = re.compile(
     r"((study|trial|home|addr|address|us) )?"

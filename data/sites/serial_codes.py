@@ -12,8 +12,8 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
-from fedbus.data.checks.survey import words_of
 from fedbus.data.sites.personal.headers import Topic, topics_of
+from fedbus.data.tables.spellings import words_of
 
 OF_OTHERS = re.compile(
     r"\b(dr|gp|prov|by|ward|unit|site|staff|agent|lab)\b|doctor|physician|surgeon|nurse|clinic|provider|therapist|consultant|"

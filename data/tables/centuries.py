@@ -41,7 +41,7 @@ def with_century(column: DateColumn, contents: Contents, last_year: int | None, 
     spare_days = _CENTURY - _span(days)
     if spare_days > 2 * _YEAR:
         last = _day(np.nanmax(days) + spare_days / 2)
-    # Nobody writes the years of antiquity or of the far future with two digits.
+    # The schema's `last` needs a year of four digits.
     has_four_digits = last[:4].isdigit() and len(last) == len("2024-05-31")
     return column.model_copy(update={"first": _day(np.nanmin(days)), "last": last if has_four_digits else ""})
 
@@ -50,7 +50,7 @@ def _end_of_century(name: str, cells: Cells, contents: Contents, last_year: int 
     """Return the last of the 100 years in which the dates lie.
 
     Evidence: they lie much closer together in the past than if some were in the future, or none can be due soon.
-    Limits: it is wrong about dates that all lie more than 100 years back, unless `last_year` says so.
+    Limits: it is wrong about dates that all lie more than 100 years back, unless `last_year` is given.
     """
     this_year = date.today().year
     past = f"{this_year + _NEAR_YEARS}-12-31"

@@ -7,6 +7,7 @@ import re
 _VALUE = re.compile(r"[-+−(]?\s*[€$£¥]?\s*\.?\d[\d\s.,'’:/eE+-]*[%€$£¥]?\)?(?:\s*(?:EUR|USD|GBP|CHF|[AaPp][Mm]))?")
 """Digits with the separators of numbers, dates or times. A sign, an accountant's bracket or a currency may precede
 them, and a percent sign, a currency or AM/PM may follow: `-1,234.5`, `($12)`, `3/4/2024`, `9:30 pm`."""
+_BOUND = re.compile(r"(?:[<>]=?|[≤≥])\s*[-+]?[.,]?\d.*")
 
 
 def _words(text: str) -> frozenset[str]:
@@ -50,3 +51,8 @@ def is_index(name: str) -> bool:
 def is_value(cell: str) -> bool:
     """Return whether a cell looks like a number, an amount, a date or a time in any notation."""
     return _VALUE.fullmatch(cell.strip()) is not None
+
+
+def is_bound(word: str) -> bool:
+    """Return whether a cell is a limit of detection, such as `<5`."""
+    return _BOUND.fullmatch(word) is not None

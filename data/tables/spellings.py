@@ -99,3 +99,8 @@ def differ_clearly(rows: Mapping[str, int], column: Collection[str]) -> bool:
 def is_symbol(word: str) -> bool:
     """Return whether a word has as few letters as Co and CO."""
     return sum(map(str.isalpha, word)) <= _SYMBOL_LETTERS
+
+
+def words_of(name: str) -> str:
+    """Return a name such as `followUp_days` as words in lower case."""
+    return re.sub(r"[\W_]+|(?<=[a-z])(?=[A-Z])", " ", name).lower().strip()

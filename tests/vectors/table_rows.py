@@ -10,7 +10,7 @@ import numpy as np
 
 from fedbus.data.errors import TableError
 from fedbus.data.examples import standardise
-from fedbus.data.tables.encode import encode
+from fedbus.data.preparing.table_vectors import encode
 from fedbus.data.tables.marks import MISSING_MARKS, NO, NONE, YES
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, YesNoColumn

@@ -1,7 +1,7 @@
 /**
- * Converts the cells of a table's row into the vector that a model takes, as data/tables/encode.py does. A category
- * becomes one-hot values, with a last one for unknown words. A missing value becomes all zeros in a category, and
- * the number `column.gap` in other columns.
+ * Converts the cells of a table's row into the vector that a model takes, as data/preparing/table_vectors.py does.
+ * A category becomes one-hot values, with a last one for unknown words. A missing value becomes all zeros in a
+ * category, and the number `column.gap` in other columns.
  */
 import { MISSING_MARKS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/shards';

@@ -35,7 +35,17 @@ describe('the browser encodes as data/tables/encode.py does', () => {
   });
 
   test('a code for a missing value', () => {
-    const column: Column = { type: 'number', name: 'a', low: 1, high: 9, gap: 5, width: 1, unit: '', gap_codes: [-9] };
+    const column: Column = {
+      type: 'number',
+      name: 'a',
+      low: 1,
+      high: 9,
+      gap: 5,
+      flag: true,
+      width: 1,
+      unit: '',
+      gap_codes: [-9],
+    };
     expect([...encodeRows({ columns: [column] }, [['-9.0'], ['9']], null).data]).toEqual([5, 9]);
   });
 

@@ -6,8 +6,8 @@ import re
 from enum import Enum, auto
 from itertools import pairwise
 
-from fedbus.data.checks.survey import words_of
 from fedbus.data.sites.personal.word_lists import word_set, words_in
+from fedbus.data.tables.spellings import words_of
 
 _NAMES = word_set("name names nm nom nombre nome naam navn namn nimi nazwa név ime isim")
 _OF_PERSONS = word_set(

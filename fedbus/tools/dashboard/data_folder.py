@@ -19,7 +19,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic import BaseModel, ConfigDict, Field, ValidationError, field_validator
 
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.errors import FedbusError
@@ -88,6 +88,12 @@ class Entry(BaseModel):
     runs: tuple[str, ...] = ()
     is_complete: bool = False
     options: dict[str, Any] = {}
+
+    @field_validator("options")
+    @classmethod
+    def _without_removed(cls, options: dict[str, Any]) -> dict[str, Any]:
+        """Drop the options of stored uploads that have become the default. The dashboard would send them again."""
+        return {name: value for name, value in options.items() if name not in ("gaps", "distinct")}
 
 
 class FilePart(Frozen):

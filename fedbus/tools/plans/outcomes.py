@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, get_args
 
-from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_opposite_of_event, reference_first
+from fedbus.data.tables.outcome_words import may_name_opposite_of_event, names_opposite_of_event, reference_first
 from fedbus.data.wording import listed, quoted
 from fedbus.statistics.studies.plan import ModelFamily, PlanVariable
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, located, nearest

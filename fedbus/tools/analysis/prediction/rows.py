@@ -12,7 +12,8 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.errors import PreparationError, TableError
 from fedbus.data.formats.table_files import read_table
-from fedbus.data.tables.encode import encode, fillings_of
+from fedbus.data.preparing.table_vectors import encode
+from fedbus.data.tables.encode import fillings_of
 from fedbus.data.tables.imputed_values import with_gaps
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.schema import SchemaFile, TableSchema

@@ -21,11 +21,11 @@ from fedbus.data.formats.statistical.loading import MAX_CELLS
 from fedbus.data.formats.table_files import detect_format, read_table
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.sources import read_source
+from fedbus.data.preparing.table_vectors import encode
 from fedbus.data.sites.mapping import mapped
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.versions import version_keys
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.encode import encode
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.recoding import without_codes
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, YesNoColumn

@@ -13,8 +13,8 @@ from fedbus.data.errors import QuestionError, TableError
 from fedbus.data.examples import standardise
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import vectors_like
+from fedbus.data.preparing.table_vectors import encode
 from fedbus.data.tables.column_arrays import object_column
-from fedbus.data.tables.encode import encode
 from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, flagged_values, with_gaps
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, Scaling, TableSchema

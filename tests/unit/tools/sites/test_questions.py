@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.artifacts.exported.table_program import table_usage
+from fedbus.data.preparing.table_vectors import encode
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.days import days_in, in_century_until
-from fedbus.data.tables.encode import encode
 from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, TableSchema

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from fedbus.data.checks.survey import words_of
 from fedbus.data.tables.marks import NO, YES
+from fedbus.data.tables.spellings import words_of
 
 _ABSENT = re.compile(
     r"controls?|ctrl|healthy|well|normal|benign|neg(ativ[eo]?)?|absent|alive|living|surviv(ed|or)|censored|"
