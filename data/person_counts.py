@@ -18,6 +18,8 @@ Selection = NDArray[Any] | slice
 """Some rows: a mask, their indices, or a slice."""
 UNKNOWN = -1
 """The index of the person of a row without an id."""
+_HARMLESS_SHARE = 0.01
+"""Share of further rows that cannot change a standard error by more than half a percent."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -130,3 +132,8 @@ def joined_persons(parts: Sequence[Persons]) -> Persons:
     """Return the persons of several parts of the same data, one part after the other."""
     indices = [part.indices for part in parts if part.indices is not None]
     return replace(parts[0], indices=np.concatenate(indices)) if indices else EACH_ROW
+
+
+def has_many_repeats(rows: int, persons: int) -> bool:
+    """Return whether so many rows of so many persons make intervals too narrow."""
+    return rows - persons > _HARMLESS_SHARE * rows

@@ -48,7 +48,8 @@ def compare(case: Case, tables: Path, work: Path) -> dict[str, object]:
     plain = linear_at_sites(schema, approve_small_cells=True)
     # A simulation masks the updates only if it keeps them.
     masked = linear_at_sites(schema, masked=True, updates=True, approve_small_cells=True)
-    reference = pooled(work, case.kind, case.label, case.event)["coefficients"]
+    reference = pooled(work, case.kind, case.label, case.event, by_site=True)["coefficients"]
+    unadjusted = pooled(work, case.kind, case.label, case.event)["coefficients"]
     estimates, errors = largest_differences(plain.result, reference)
     return {
         "model": plain.result.title,
@@ -56,7 +57,7 @@ def compare(case: Case, tables: Path, work: Path) -> dict[str, object]:
         "rounds": plain.rounds,
         "coefficients": f"{estimates:.0e}",
         "standard errors": f"{errors:.0e}",
-        "masked is equal": masked == plain,
+        "masked": f"{max(largest_differences(masked.result, unadjusted)):.0e}",
     }
 
 

@@ -88,14 +88,17 @@ def measure() -> None:
         theirs.append(time_flare())
         print(f"fedbus {ours[-1]:.2f} s, FLARE {theirs[-1]:.2f} s", flush=True)
     flare = json.loads(Path("flare.json").read_text())
-    estimates = pd.read_csv("report/coefficients.csv").estimate
+    estimates = pd.read_csv("report/coefficients.csv").estimate[1:]
+    # fedbus adjusts for the site, and the other package has one intercept.
+    by_site = pooled(Path.cwd(), "logit", "disease", by_site=True)["coefficients"]
+    adjusted, adjusted_errors = np.transpose([*by_site.values()][: len(estimates)])
     exact, errors = np.transpose(list(pooled(Path.cwd(), "logit", "disease")["coefficients"].values()))
     report(
         "fit_flare",
         ours=median(ours),
         reference=median(theirs),
         unit="s",
-        standard_errors_from_statsmodels=float(np.abs((estimates - exact) / errors).max()),
+        standard_errors_from_statsmodels=float(np.abs((estimates - adjusted) / adjusted_errors).max()),
         the_same_for_flare=float(np.abs((flare["coefficients"] - exact) / errors).max()),
     )
 

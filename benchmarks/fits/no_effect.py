@@ -21,7 +21,7 @@ import fedbus
 from benchmarks.common import write
 from benchmarks.fits.centres import WAYS
 from benchmarks.fits.studies import schema_in, sites_in
-from benchmarks.fits.with_statsmodels import pooled_estimates
+from benchmarks.fits.with_statsmodels import compared_effects, pooled_estimates
 from fedbus.bus.errors import FedbusError
 
 SITES = 8
@@ -56,8 +56,9 @@ def conclusions(seed: int, work: Path) -> Counter[str]:
         result = run.report().fit
         assert result is not None
         pooled = pooled_estimates(pd.concat(tables), result, "ill", None)
-        index = [effect.column for effect in result.effects].index("exposed")
-        finds_effect = (result.effects[index].p_value or 0) < SIGNIFICANCE
+        effects = compared_effects(result)
+        index = [effect.column for effect in effects].index("exposed")
+        finds_effect = (effects[index].p_value or 0) < SIGNIFICANCE
         pooled_finds_effect = pooled[index].p_value < SIGNIFICANCE
         counts[f"{way}: finds an effect"] = int(finds_effect)
         counts[f"{way}: has the pooled model's conclusion"] = int(finds_effect == pooled_finds_effect)

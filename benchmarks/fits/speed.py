@@ -67,7 +67,7 @@ def main() -> None:
         schema = schema_in(Path(work), "ill")
         for _ in range(REPEATS):
             fitted = linear_at_sites(schema, watch=lambda event: times.update({event.type: time.perf_counter()}))
-            reference = pooled(Path(work), "logit", "ill")
+            reference = pooled(Path(work), "logit", "ill", by_site=True)
             ours.append(times["run.finished"] - times["run.started"])
             theirs.append(reference["seconds"])
             print(f"fedbus {ours[-1]:.2f} s, statsmodels {theirs[-1]:.2f} s", flush=True)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import fedbus
+from benchmarks.fits.with_statsmodels import compared_effects
 from benchmarks.peers.environments import environment, python_of
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import FitResult
@@ -54,19 +55,21 @@ def linear_at_sites(schema: Path, **settings: Any) -> Fitted:
     return Fitted.of(fedbus.simulate(sites=sites_in(schema.parent), like=schema, model="linear", **settings))
 
 
-def pooled(folder: Path, kind: str, label: str, event: str = "") -> dict[str, Any]:
+def pooled(folder: Path, kind: str, label: str, event: str = "", *, by_site: bool = False) -> dict[str, Any]:
     """Return the output of ``benchmarks.peers.statistics.pooled``."""
     command = [python_of("statistics"), "-m", "benchmarks.peers.statistics.pooled", str(folder), kind, label, event]
+    command += ["by_site"] if by_site else []
     return dict(json.loads(subprocess.check_output(command, env=environment())))
 
 
 def largest_differences(result: FitResult, reference: dict[str, list[float]]) -> tuple[float, float]:
     """Return those of the coefficients and of their standard errors, both in the reference's standard errors."""
-    assert len(result.effects) == len(reference)
+    effects = compared_effects(result)
+    assert len(effects) == sum("/site_" not in name for name in reference)
     outcomes = list(dict.fromkeys(effect.outcome for effect in result.effects))
     of_estimates = []
     of_errors = []
-    for effect in result.effects:
+    for effect in effects:
         name = f"{outcomes.index(effect.outcome)}/{effect.column}"
         estimate, error = reference.get(f"{name}={effect.level}") or reference[name]
         of_estimates.append(abs(effect.estimate - estimate) / error)

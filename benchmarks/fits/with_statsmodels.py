@@ -20,14 +20,21 @@ class Estimate(NamedTuple):
 
 
 def pooled_estimates(rows: pd.DataFrame, result: FitResult, label: str, event: str | None) -> list[Estimate]:
-    """Return an estimate for each of the result's effects. The first level of the index of ``rows`` is the site.
+    """Return an estimate for each of the result's ``compared_effects``. ``rows`` has the site as its first index.
 
     The result only chooses the reference categories. It must have an effect for every other value of the rows.
     """
     for name in rows.columns.difference([label, event or label]):
         effects = sum(effect.column == name for effect in result.effects)
         assert effects == (1 if _is_numeric(rows[name]) else rows[name].nunique() - 1), f"{name} has merged values"
-    design = np.column_stack([_column_of(effect, rows) for effect in result.effects])
+    compared = compared_effects(result)
+    has_site_intercepts = len(compared) < len(result.effects)
+    if has_site_intercepts and result.classes:
+        # The intercept of a site with one class is infinite, and its rows say nothing about the slopes.
+        rows = rows[rows.groupby(level=0)[label].transform("nunique") > 1]
+    design = np.column_stack([_column_of(effect, rows) for effect in compared])
+    if has_site_intercepts:
+        design = np.hstack([design, pd.get_dummies(rows.index.get_level_values(0)).to_numpy(float)])
     fitted: Any
     if event:
         sites = rows.index.get_level_values(0).to_numpy()
@@ -36,14 +43,20 @@ def pooled_estimates(rows: pd.DataFrame, result: FitResult, label: str, event: s
         fitted = sm.Logit(_has_value(rows[label], result.classes[1]), design).fit(disp=False)
     else:
         fitted = sm.OLS(rows[label].to_numpy(), design).fit()
-    return [*map(Estimate, fitted.params, fitted.bse, fitted.pvalues)]
+    return [*map(Estimate, fitted.params, fitted.bse, fitted.pvalues)][: len(compared)]
+
+
+def compared_effects(result: FitResult) -> list[Effect]:
+    """Return the effects of a fit at several sites, without an intercept that only serves predictions."""
+    is_adjusted = not result.title.endswith("not adjusted for the site")
+    return [effect for effect in result.effects if not (is_adjusted and effect.kind == "intercept")]
 
 
 def largest_difference(result: FitResult, reference: list[Estimate]) -> float:
     """Return the largest difference of an estimate or of a standard error, in the reference's standard errors."""
     return max(
         max(abs(effect.estimate - pooled.value), abs(effect.standard_error - pooled.error)) / pooled.error
-        for effect, pooled in zip(result.effects, reference, strict=True)
+        for effect, pooled in zip(compared_effects(result), reference, strict=True)
     )
 
 

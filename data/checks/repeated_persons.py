@@ -11,13 +11,11 @@ from fedbus.data.checks.advice import finding
 from fedbus.data.checks.persons import Naming, naming_of
 from fedbus.data.checks.survey import Column, Survey
 from fedbus.data.findings import REPEATED_PERSONS, Finding
-from fedbus.data.person_counts import UNKNOWN, Persons
+from fedbus.data.person_counts import UNKNOWN, Persons, has_many_repeats
 from fedbus.data.tables.content import Content
 
 _TELLING = (Naming.NUMBER, Naming.KEY)
 """A column with such a name decides, also if its values do not recur."""
-_HARMLESS_SHARE = 0.01
-"""Share of further rows that cannot change a standard error by more than half a percent."""
 
 
 def find_repeated_persons(
@@ -46,12 +44,7 @@ def find_repeated_persons(
     if not has_many_repeats(rows, persons):
         return
     evidence = f"{rows:,} rows have only {persons:,} different values in {name}"
-    advice = "if these are persons, the intervals of a fit are too narrow; keep one row for each"
+    advice = "if these are persons, keep one row for each, or give their column a name such as patient_id"
     is_input = any(column.name == name for column in survey.inputs)
     found = finding(REPEATED_PERSONS, evidence, advice, doubtful=False)
     yield found.model_copy(update={"column": name if is_input else ""})
-
-
-def has_many_repeats(rows: int, persons: int) -> bool:
-    """Return whether so many rows of so many persons make intervals too narrow."""
-    return rows - persons > _HARMLESS_SHARE * rows

@@ -21,8 +21,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.checks.persons import MIN_GROUPS, Naming, naming_of
-from fedbus.data.checks.repeated_persons import has_many_repeats
-from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
+from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons, has_many_repeats
 from fedbus.data.sites.personal.columns import Personal, kind_of_content
 from fedbus.data.sites.personal.headers import Topic, topics_of
 from fedbus.data.sites.personal.word_lists import without_accents, word_lists

@@ -105,7 +105,7 @@ class TableSum(FitSum):
         from fedbus.statistics.fits.run_fit import fit_of
         from fedbus.statistics.fits.site_notes import with_site_notes, with_title_for_sites, with_warnings
         from fedbus.statistics.fits.site_readers import label_conflicts, on_guessing_sites, on_other_labels
-        from fedbus.statistics.studies.differences import differences_among
+        from fedbus.statistics.studies.differences import differences_among, stopping
 
         if np.abs(total).max() > LARGEST_TOTAL:
             raise FitFailedError(_NOT_FROM_ROWS)
@@ -113,9 +113,9 @@ class TableSum(FitSum):
         if conflicts := label_conflicts(all_answers, in_plan=False):
             raise FitFailedError(next(iter(conflicts.values())))
         names = [variable.name for variable in read_model(parent).formula.variables]
-        for doubt in differences_among(names, filter(None, all_answers.values())):
-            if doubt.stops:
-                raise FitFailedError(doubt.refusal(in_plan=False))
+        doubts = differences_among(names, filter(None, all_answers.values()))
+        if doubt := next(stopping(doubts, self._start_warnings), None):
+            raise FitFailedError(doubt.refusal(in_plan=False))
         fit = fit_of(self._config, filter(None, all_answers.values()))
         with np.errstate(all="raise", under="ignore"):
             solved = fit.solve(total, parent, absent)

@@ -74,7 +74,7 @@ async def test_small_cells_stop_a_fit_until_they_are_approved_or_the_minimum_is_
         await federation.join(site, "--helper", pin, "--share-min-count")
     assert (await federation.until("total"))[-1].status == "completed"
     await shell.run("report", "total", "-o", "total")
-    assert estimate(shell, "total") == pytest.approx(odds_ratio(tables), rel=1e-5)
+    assert estimate(shell, "total") == pytest.approx(odds_ratio(tables, by_site=False), rel=1e-5)
     await shell.run("verify", "total")
 
 

@@ -1,6 +1,6 @@
 """Fit the complete rows of all CSV files in a folder, and print the estimates and the seconds of the fit as JSON.
 
-Usage: ``python -m benchmarks.peers.statistics.pooled FOLDER logit|mnlogit|ols|cox LABEL [EVENT]``.
+Usage: ``python -m benchmarks.peers.statistics.pooled FOLDER logit|mnlogit|ols|cox LABEL [EVENT [by_site]]``.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ PRECISE = {"precision": 1e-12, "r_precision": 1e-15}
 """Tolerances of lifelines. With its defaults, it stops further from the optimum than fedbus does."""
 
 
-def main(folder: str, kind: str, label: str, event: str = "") -> None:
+def main(folder: str, kind: str, label: str, event: str = "", by_site: str = "") -> None:
     """Print each coefficient with its standard error, under a name such as ``2/ward=north``."""
     rows = pd.concat({file.stem: pd.read_csv(file) for file in sorted(Path(folder).glob("*.csv"))}).dropna()
     sites = rows.index.get_level_values(0)
@@ -32,7 +32,12 @@ def main(folder: str, kind: str, label: str, event: str = "") -> None:
         estimates = cox.params_
         errors = cox.standard_errors_
     else:
-        inputs.insert(0, "", 1.0)
+        if by_site:
+            # The sites' intercepts absorb a column that is constant within each of them.
+            inputs = inputs.loc[:, inputs.groupby(sites.to_numpy()).nunique().max() > 1]
+            inputs = inputs.join(pd.get_dummies(pd.Series(sites), prefix="site_").astype(float))
+        else:
+            inputs.insert(0, "", 1.0)
         outcomes = labels if kind == "ols" else labels.astype("category").cat.codes
         began = time.perf_counter()
         model = {"logit": sm.Logit, "mnlogit": sm.MNLogit, "ols": sm.OLS}[kind](outcomes, inputs)

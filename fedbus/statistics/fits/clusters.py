@@ -8,8 +8,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.algebra import product
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.data.checks.repeated_persons import has_many_repeats
-from fedbus.data.person_counts import UNKNOWN, Indices, Persons
+from fedbus.data.person_counts import UNKNOWN, Indices, Persons, has_many_repeats
 
 FEWEST_CLUSTERS = 10
 """With fewer, the sandwich estimator is far too small."""

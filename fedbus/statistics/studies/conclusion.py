@@ -30,7 +30,7 @@ _WARNINGS: dict[RemarkKind, str] = {
 
 def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> StudyResult:
     """Return the result of a study whose analyses have all ended."""
-    misread = misread_columns(study.plan, run.answers)
+    misread = misread_columns(study.plan, run.answers, run.warnings)
     results = tuple(_result_of(study, index, run, misread) for index in range(len(study.analyses)))
     names = {
         index: entry.name

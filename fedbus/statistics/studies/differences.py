@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import combinations
+from itertools import combinations, pairwise
 
 from fedbus.agents.core.schemas.fits import ColumnOutline, FitAnswer
-from fedbus.statistics.studies.doubts import ColumnDoubt
+from fedbus.statistics.studies.doubts import ColumnDoubt, is_among
 from fedbus.statistics.studies.plan import StudyPlan
 
 _FAR_SIZES = 3
@@ -21,6 +21,11 @@ def differences_in(plan: StudyPlan, answers: Iterable[FitAnswer], used: Collecti
     return (doubt for doubt in doubts if doubt.column in compared)
 
 
+def stopping(doubts: Iterable[ColumnDoubt], warnings: Sequence[str]) -> Iterator[ColumnDoubt]:
+    """Yield the doubts that stop a fit. If the start has only warned of one, its better evidence was weak."""
+    return (doubt for doubt in doubts if doubt.stops and not is_among(doubt, warnings))
+
+
 def differences_among(columns: Sequence[str], answers: Iterable[FitAnswer]) -> Iterator[ColumnDoubt]:
     """Yield the gravest doubt about each of the columns to whose indices the outlines refer."""
     by_column = defaultdict[int, list[ColumnOutline]](list)
@@ -32,7 +37,7 @@ def differences_among(columns: Sequence[str], answers: Iterable[FitAnswer]) -> I
         if _have_other_codes(outlines):
             yield ColumnDoubt("codes", name)
         elif _have_other_units(outlines):
-            yield ColumnDoubt("units", name)
+            yield ColumnDoubt("units", name, is_weak=not _have_two_sizes(outlines))
         elif _are_reversed(outlines):
             yield ColumnDoubt("reversed", name)
         elif _is_constant_somewhere(outlines):
@@ -58,6 +63,12 @@ def _have_other_units(outlines: Sequence[ColumnOutline]) -> bool:
     """Evidence: the medians of two sites are far apart. Limits: it misses small factors, as of pounds to kilograms."""
     sizes = [outline.size for outline in outlines if outline.size is not None]
     return bool(sizes) and max(sizes) - min(sizes) >= _FAR_SIZES
+
+
+def _have_two_sizes(outlines: Sequence[ColumnOutline]) -> bool:
+    """Return whether the medians fall into groups, as with two units. Other patients also give sizes in between."""
+    sizes = sorted({outline.size for outline in outlines if outline.size is not None})
+    return any(larger - smaller > 1 for smaller, larger in pairwise(sizes))
 
 
 def _are_reversed(outlines: Sequence[ColumnOutline]) -> bool:

@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Sequence
 
 from fedbus.data.tables.spellings import word_key
 from fedbus.data.wording import quoted, some_of
 from fedbus.statistics.fits.site_readers import UPGRADE, Answers, guessing_sites, label_conflicts
-from fedbus.statistics.studies.differences import differences_in
+from fedbus.statistics.studies.differences import differences_in, stopping
 from fedbus.statistics.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.statistics.studies.reasons import SHOWN_SITES
 
 
-def misread_columns(plan: StudyPlan, answers: Answers) -> dict[str, str]:
-    """Return the reason for each such column."""
+def misread_columns(plan: StudyPlan, answers: Answers, warnings: Sequence[str] = ()) -> dict[str, str]:
+    """Return the reason for each such column. ``warnings`` are those of the start."""
     reasons = label_conflicts(answers, in_plan=True)
     answered = [*filter(None, answers.values())]
     # The recordings of earlier versions have results despite these doubts.
     if all(answer.stops_for_doubts for answer in answered):
         doubts = differences_in(plan, answered, [column.name for column in plan.columns])
-        reasons = {doubt.column: doubt.refusal(in_plan=True) for doubt in doubts if doubt.stops} | reasons
+        reasons = {doubt.column: doubt.refusal(in_plan=True) for doubt in stopping(doubts, warnings)} | reasons
     if sites := some_of(guessing_sites(answers), SHOWN_SITES):
         for column in plan.columns:
             if _tells_spellings_apart(column, plan):

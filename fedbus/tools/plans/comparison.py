@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
 from fedbus.agents.core.schemas.fits import LARGEST_CODE
@@ -15,9 +16,10 @@ from fedbus.data.sites.open_points import shown_codes
 from fedbus.data.sites.region_columns import has_region_name, names_regions
 from fedbus.data.sites.remarks import Remarks, sites_that
 from fedbus.data.sites.summary import Summary
-from fedbus.data.sites.sums import BySite, by_value, numbers_among, sites_by_value
+from fedbus.data.sites.sums import BySite, SiteColumn, by_value, numbers_among, sites_by_value
 from fedbus.data.sites.units import in_other_units, report_constants, without_other_units
 from fedbus.data.tables.questions import plan_key
+from fedbus.data.tables.single_cells import class_key
 from fedbus.data.tables.spellings import folded, word_key
 from fedbus.data.wording import Note, listed, one_line, quoted
 from fedbus.statistics.studies.doubts import ColumnDoubt, DoubtKind, doubts_in_words
@@ -143,7 +145,12 @@ class _ComparedColumn:
         if len(numbers_among(codes)) == len(codes):
             # Words beside declared numbers are the labels of these codes.
             with_words = {site: summary for site, summary in with_words.items() if summary.type == "number"}
-        report_spellings(self._name, with_words, Remarks(self._as("spellings"), self._as("spellings", is_weak=True)))
+        # A site with decimal commas reads 1,0 as 1, so these spellings may well be one category.
+        keys = [*map(_lenient_keys, with_words.values())]
+        sites_with = Counter(key for of_site in keys for key in of_site)
+        are_linked = all(any(sites_with[key] > 1 for key in of_site) for of_site in keys)
+        remarks = Remarks(self._as("spellings", is_weak=are_linked), self._as("spellings", is_weak=True))
+        report_spellings(self._name, with_words, remarks)
 
     def _compare_single_values(self) -> None:
         """Doubt a rare event with other codes. Unlike a column that names the site, it has cells that are hidden."""
@@ -213,6 +220,10 @@ class _ComparedColumn:
             if codes and not (names_all_values and {*codes}.isdisjoint(numbers_among(summary.frequent or ()))):
                 return True
         return False
+
+
+def _lenient_keys(summary: SiteColumn) -> set[str]:
+    return {class_key(word.replace(",", ".")) for word in summary.frequent or ()}
 
 
 def refusal_for(doubts: Sequence[ColumnDoubt], *, in_plan: bool) -> str:

@@ -212,6 +212,8 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
     if config.fit:
         update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
+        if config.table_fit == "linear" and not config.row_epsilon:
+            update += "; if persons recur at any site, their number and the summed products of their gradients"
     elif config.has_class_sums:
         update = (
             f"for each class with at least {number_of(terms.setup.min_count, 'examples')}, their number and the sum of "

@@ -248,6 +248,14 @@ def test_survival_times(r):
     settle(rows, "survival", "--without T", "--label E")
 
 
+def test_the_term_of_a_loan_is_no_survival_time(r):
+    rows = plain(r, Time=r.choice([6, 12, 18, 24, 36, 48, 60], N)).rename(columns={"label": "Status"})
+    assert not findings(rows, "--label Status")
+    # Events that are noticed at a few visits still come before the end of follow-up.
+    rows["Time"] = rows.Time.where(rows.Status == rows.Status[0], 60)
+    assert "survival time" in str([*map(str, findings(rows, "--label Status"))])
+
+
 def test_only_ids_and_times_remain(r):
     times = r.integers(10**9, 15 * 10**8, N)
     ratings = {

@@ -47,7 +47,7 @@ def test_a_replay_notices_another_number_in_the_result(tmp_path, monkeypatch):
 
 
 def test_a_plan_with_one_model_equals_the_linear_model(tmp_path):
-    trial = write_trial(tmp_path, MAIN)
+    trial = write_trial(tmp_path, MAIN.replace("~ arm", "~ site + arm"))
     for site, file in trial["sites"].items():
         trial_rows(site)[["arm", "age", "ill"]].to_csv(file, index=False)
     schema = tmp_path / "schema.json"
@@ -95,14 +95,13 @@ def test_a_shared_minimum_refuses_only_what_the_total_does_not_hide(tmp_path):
     assert "Fewer than 3 sites" in refused["models.local"].reasons[0]
 
 
-def test_a_code_for_missing_values_becomes_a_warning(tmp_path):
+def test_a_code_for_missing_values_stops_its_analysis(tmp_path):
     trial = write_trial(tmp_path, VARIABLES + MAIN)
     rows = trial_rows("oslo")
     rows.loc[:30, "age"] = 999
     rows.to_csv(trial["sites"]["oslo"], index=False)
-    # The code also raises the mean of its site, which the start takes for another unit.
-    _, warning = result_of(fedbus.simulate(**trial)).warnings
-    assert "'age' (at 1 site), and counts as a value in models.main" in warning
+    with pytest.raises(fedbus.RunFailedError, match=r"At oslo, 'age' has a number .* age = \{ missing = \[999\] \}"):
+        fedbus.simulate(**trial)
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 import fedbus
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH, lines_of
+from fedbus.bus.errors import FedbusError
 from fedbus.data.findings import MAX_FINDINGS
 from fedbus.statistics.studies.doubts import ColumnDoubt
 from fedbus.tools.cli.main import app
@@ -60,6 +61,17 @@ def in_milligrams(rows):
     return (rows.chol * 38.67).round()
 
 
+def shifted(rows):
+    """Return numbers whose mean is far from the others', and whose deviation speaks against another unit."""
+    return rows.chol + 8
+
+
+def refusal_of(folder, plan, settings=None, **at_oslo):
+    with pytest.raises(FedbusError) as refused:
+        rehearsed(folder, plan, settings, **at_oslo)
+    return refused.value.message
+
+
 @pytest.fixture
 def without_summaries(monkeypatch):
     monkeypatch.setattr("fedbus.simulation.summaries_of", lambda sites: {})
@@ -67,7 +79,7 @@ def without_summaries(monkeypatch):
 
 def test_a_warning_of_the_start_reaches_every_output_once_and_without_a_mean(tmp_path, caplog):
     plan = '[baseline]\ncolumns = ["chol"]\n[models.main]\nformula = "y ~ chol"\n'
-    run = rehearsed(tmp_path, plan, {"updates": True}, chol=in_milligrams)
+    run = rehearsed(tmp_path, plan, {"updates": True}, chol=shifted)
 
     assert "at oslo; they may use other units" in caplog.text
     (warning,) = run.report().warnings
@@ -97,13 +109,13 @@ def test_equal_sites_get_no_warning_and_an_unused_column_does_not_count(tmp_path
 
 def test_a_constant_and_a_note_on_the_plan_travel_too(tmp_path):
     plan = '[variables]\ne = { categories = [1, 0] }\n[models.main]\nformula = "e ~ y"\nfamily = "binomial"\n'
-    warnings = warnings_of(rehearsed(tmp_path, plan, y=0))
+    warnings = warnings_of(rehearsed(tmp_path, plan, y=3))
     assert warnings.count("the same value in 'y'") == 1
     assert "About the plan: e = 0 is modelled" in warnings
 
 
 def test_a_validation_says_that_its_coefficients_had_a_warning(tmp_path):
-    rehearsed(tmp_path, '[models.main]\nformula = "y ~ chol"\n', chol=in_milligrams).save_report(tmp_path / "earlier")
+    rehearsed(tmp_path, '[models.main]\nformula = "y ~ chol"\n', chol=shifted).save_report(tmp_path / "earlier")
     plan = '[validations.again]\nformula = "y ~ chol"\ncoefficients = "earlier/coefficients.csv"\n'
     assert "coefficients for y have warnings" in warnings_of(rehearsed(tmp_path, plan))
 
@@ -117,14 +129,13 @@ def test_a_site_that_shows_no_values_is_named(tmp_path):
 def test_masked_sites_say_that_missing_codes_hide_the_units(tmp_path):
     plan = VARIABLES.replace('chol = { type = "number"', "chol = { missing = [999]") + COX
     assert "units of 'chol' were not compared" in warnings_of(rehearsed(tmp_path, plan, {"masked": True}))
-    assert UNITS in warnings_of(rehearsed(tmp_path, plan, chol=in_milligrams))
+    assert UNITS in refusal_of(tmp_path, plan, chol=in_milligrams)
 
 
 @pytest.mark.usefixtures("without_summaries")
 @pytest.mark.parametrize(
     ("at_oslo", "masked", "found"),
     [
-        ({}, False, None),
         ({"e": lambda rows: rows.e + 1}, False, "different codes for 'e'"),
         ({"e": lambda rows: rows.e + 1}, True, "different codes for 'e'"),
         ({"e": lambda rows: 2 * rows.e - 1}, True, "different codes for 'e'"),
@@ -132,11 +143,20 @@ def test_masked_sites_say_that_missing_codes_hide_the_units(tmp_path):
         ({"smokes": lambda rows: 1 - rows.smokes}, False, "codes of 'smokes' may be reversed"),
         ({"smokes": lambda rows: 1 + (rows.index < 3)}, False, "codes of 'smokes' may be reversed"),
         ({"chol": in_milligrams}, False, UNITS),
-        ({"chol": 0}, False, "the same value in 'chol'"),
-        ({"chol": in_milligrams}, True, None),
     ],
 )
-def test_without_summaries_the_report_says_so_and_the_joins_show_differences(tmp_path, at_oslo, masked, found):
+def test_without_summaries_the_joins_show_differences_that_stop_a_plan(tmp_path, at_oslo, masked, found):
+    refusal = refusal_of(tmp_path, VARIABLES + COX, {"masked": masked}, **at_oslo)
+    assert found in refusal
+    assert 'accept = ["differences"]' in refusal
+
+
+@pytest.mark.usefixtures("without_summaries")
+@pytest.mark.parametrize(
+    ("at_oslo", "masked", "found"),
+    [({}, False, None), ({"chol": 0}, False, "the same value in 'chol'"), ({"chol": in_milligrams}, True, None)],
+)
+def test_without_summaries_the_report_says_so(tmp_path, at_oslo, masked, found):
     *differences, not_compared = rehearsed(tmp_path, VARIABLES + COX, {"masked": masked}, **at_oslo).report().warnings
     assert "not compared before the analysis, because no usable summary came from bern, lyon, oslo" in not_compared
     assert [found in warning for warning in differences] == ([True] if found else [])
@@ -173,18 +193,29 @@ def test_masked_sites_outline_only_their_codes(tmp_path):
     assert not any(event.data.fit.outlines for event in shared.events() if event.type.endswith("user.joined"))
 
 
-@pytest.mark.parametrize("model", ["linear", "additive"])
-def test_a_single_model_repeats_the_warnings_of_its_schema(tmp_path, model):
+def test_reversed_codes_stop_a_linear_model_and_an_additive_one_repeats_the_warning(tmp_path):
     sites = write_sites(tmp_path, smokes=lambda rows: 1 - rows.smokes)
     schema, conflicts = merged_schema(summaries_of(sites), "y")
     assert "may be reversed" in " ".join(conflicts)
     (tmp_path / "schema.json").write_bytes(schema)
-    run = fedbus.simulate(sites=sites, like=tmp_path / "schema.json", model=model, approve_small_cells=True)
+    with pytest.raises(FedbusError, match="may be reversed"):
+        fedbus.simulate(sites=sites, like=tmp_path / "schema.json", model="linear")
+    run = fedbus.simulate(sites=sites, like=tmp_path / "schema.json", model="additive", approve_small_cells=True)
 
     assert warnings_of(run).count("codes of 'smokes' may be reversed") == 1
     table = run.table("coefficients")
     assert "may be reversed" in table.attrs["notes"][0]
     assert table.warning.str.contains("may be reversed").all()
+
+
+def test_a_linear_model_finds_another_unit_beside_declared_codes(tmp_path):
+    sites = write_sites(tmp_path, chol=in_milligrams)
+    schema = json.loads(merged_schema(summaries_of(sites), "y")[0])
+    # Codes widen the range of a schema so much that no site notices its other unit.
+    schema["columns"][0] |= {"gap_codes": [999], "low": -300, "high": 500}
+    (tmp_path / "schema.json").write_text(json.dumps(schema))
+    with pytest.raises(FedbusError, match=UNITS):
+        fedbus.simulate(sites=sites, like=tmp_path / "schema.json", model="linear", approve_small_cells=True)
 
 
 def test_the_findings_hold_many_warnings_and_count_those_without_room():

@@ -134,7 +134,8 @@ def _outlines(rows: Rows, setup: SiteSetup, run: SiteRun) -> Iterator[ColumnOutl
     schema = run.dataset.table
     assert schema is not None
     numbers = [entry for entry in (*schema.columns, schema.label) if isinstance(entry, NumberColumn | ContinuousLabel)]
-    compared = {entry.name for entry in numbers if not ("differences" in entry.accept or has_region_name(entry.name))}
+    doubted = {entry.name for entry in numbers if "differences" not in entry.accept}
+    compared = {name for name in doubted if not has_region_name(name)}
     for index, (variable, values) in enumerate(zip(rows.formula.variables, rows.columns, strict=True)):
         if variable.name in compared and (
             outline := outline_of(index, values, rows.persons, setup, run, is_number=True)
@@ -196,7 +197,8 @@ def _check_classes(formula: Formula, unknown: list[str]) -> None:
 def _code_findings(read: ReadRows, fit: TableFit) -> list[Finding]:
     """Return the codes for missing values that make estimates wrong. Curves bend around a code in an input."""
     label = read.rows.formula.label.name
-    return [found for found in read.findings if found.kind == CODES and (fit.is_for_estimates or found.column == label)]
+    findings = [found for found in read.findings if found.kind == CODES]
+    return findings if fit.is_for_estimates else [found for found in findings if found.column == label]
 
 
 def _on_codes(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) -> Iterator[Remark]:

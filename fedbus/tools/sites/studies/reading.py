@@ -12,6 +12,7 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import CodedLabels, RemarkKind
 from fedbus.data.checks.codes import codes_among
+from fedbus.data.checks.far_codes import may_be_code
 from fedbus.data.person_counts import Persons
 from fedbus.data.questions.column import Answers, AskedColumn, OpenQuestion
 from fedbus.data.sites.source import SiteSource
@@ -202,7 +203,11 @@ def _values_noting_facts(
     read.facts.extend(_on_invalid_values(column, parts, read.frame.persons))
     read.facts.extend(_doubts(column, values, min_count, read.frame.persons))
     if column.type == "number" and "codes" not in column.accept:
-        read.codes[name] = codes_among(values[np.isfinite(values)])
+        codes = codes_among(values[np.isfinite(values)])
+        # Two limits vouch for the numbers between them. But they often include 0 or 999 unawares.
+        if column.low is not None and column.high is not None:
+            codes = [code for code in codes if code == 0 or may_be_code(code)]
+        read.codes[name] = codes
     return values
 
 

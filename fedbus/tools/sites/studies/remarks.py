@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.fits import (
 from fedbus.data.wording import quoted, short
 from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.description import LONGEST_NAME
-from fedbus.statistics.studies.plan import CurvesEntry
+from fedbus.statistics.studies.plan import CalibrationEntry, CurvesEntry
 from fedbus.tools.sites.participant import OwnCells
 from fedbus.tools.sites.questions.labels import fitting_a_join
 from fedbus.tools.sites.studies.admission import StudyAdmission
@@ -89,14 +89,15 @@ def _remarks(admission: StudyAdmission) -> Iterator[tuple[Remark, int]]:
 
 
 def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
-    """Yield the curves that take several rows of a person for independent. A criterion can leave only one."""
+    """Yield the curves and plots that take several rows of a person for independent. A criterion can leave only one."""
     persons = admission.read.frame.persons
     if clusters_of(persons) is None:
         return
     used = {subset.analysis: rows.mask for subset, rows in admission.masks.items() if not subset.phrase}
     for index, entry in enumerate(admission.plan.entries):
-        # All other analyses cluster their errors.
-        if not isinstance(entry, CurvesEntry):
+        # All other analyses cluster their errors, and the plot of a validation with a cluster has its own note.
+        is_plot = isinstance(entry, CalibrationEntry) and entry.regression.cluster is None
+        if not (is_plot or isinstance(entry, CurvesEntry)):
             continue
         has_guess = not admission.read.guessed.keys().isdisjoint(admission.judged[index].columns)
         if has_guess and not admission.run.has_approved_small_cells:

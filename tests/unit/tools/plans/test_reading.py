@@ -104,9 +104,10 @@ def test_differences_between_sites_are_refused_or_noted(tmp_path):
     assert "different types" in analyst.mistakes(described("status"))
     assert "rare values besides control, low, Medium" in analyst.mistakes(described("arm"))
     # A labelled file of SPSS has such a summary.
-    plan = analyst.read(described("status", "smokes", "größe", declared="status.categories = [1, 2]"))
+    declared = "status.categories = [1, 2]\n'größe'.accept = ['differences']"
+    plan = analyst.read(described("status", "smokes", "größe", declared=declared))
     assert [column.type for column in plan.columns] == ["category", "yes-no", "number"]
-    assert "may use other units" in analyst.notes[-1]
+    assert "`größe` / 100" in analyst.mistakes(described("größe"))
     assert not any("spellings" in note for note in analyst.notes)
 
 

@@ -170,7 +170,7 @@ def test_a_rehearsal_is_near_the_pooled_rows_and_replays(label, settings):
     command("replay run.jsonl.gz")
     command("model export run.jsonl.gz -o model")
 
-    ours, pooled = pd.read_csv("model/coefficients.csv"), by_statsmodels(tables, label)
+    ours, pooled = pd.read_csv("model/coefficients.csv"), by_statsmodels(tables, label, by_site=False)
     assert not conflicts
     assert ((ours.estimate - pooled.estimate).abs() < 2.5 * ours.standard_error).all()
     assert (ours.standard_error / pooled.standard_error).between(1, 3).all()

@@ -83,8 +83,11 @@ def test_a_linear_model_equals_statsmodels_on_the_pooled_rows(label, capsys, mon
     plain, masked = fit(), fit(masked=True)
     coefficients = exported(masked)
 
-    assert_as_pooled(coefficients, tables, label)
-    assert [it.model for it in events(masked, ModelPublished)] == [it.model for it in events(plain, ModelPublished)]
+    assert_as_pooled(plain.table("coefficients"), tables, label)
+    assert_as_pooled(coefficients, tables, label, by_site=False)
+    if label == "days":
+        # Only Cox's model adjusts for the site with masks too.
+        assert [it.model for it in events(masked, ModelPublished)] == [it.model for it in events(plain, ModelPublished)]
     assert len(events(plain, ModelPublished)) <= 8
     assert not plain.replay().differences
     assert not masked.replay().differences

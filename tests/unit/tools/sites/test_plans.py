@@ -78,7 +78,7 @@ def test_withheld_columns_and_scores_cost_only_their_analyses(rows, site):
     plan = models("y ~ z", "y ~ x + cluster(patient_id)", "y ~ x")
     plan += '[validations.v]\nformula = "ill ~ x"\nfamily = "binomial"\ncoefficients = { "(Intercept)" = -1, x = 0.02 }'
     asked = PlannedSite(site(rows, without=("z",), keeps_scores=True), plan)
-    assert asked.remarks == {("missing_column", "z", (0,)), ("kept_scores", "", (3, 4)), ("repeated", "", (2,))}
+    assert asked.remarks == {("missing_column", "z", (0,)), ("kept_scores", "", (3, 4))}
     assert [*asked.answered()] == [1, 2]
     as_input = StudyPlan.model_validate_json(
         plan_of(models("y ~ z"), asked.setup.data).model_dump_json().replace('"z"', '"patient_id"')
@@ -87,9 +87,9 @@ def test_withheld_columns_and_scores_cost_only_their_analyses(rows, site):
     assert PlannedSite(site(rows, allowed=("patient_id",)), as_input).answered()
 
 
-def test_an_undeclared_code_is_remarked(rows, site):
+def test_an_undeclared_code_costs_only_its_analyses(rows, site):
     rows.loc[0, "x"] = 999
-    assert PlannedSite(site(rows), models("y ~ z", "y ~ x")).remarks == {("codes", "x", (1,))}
+    assert PlannedSite(site(rows), models("y ~ z", "y ~ x")).remarks == {("unfit", "x", (1,))}
     assert not PlannedSite(site(rows), models("y ~ x", variables="x = { missing = [999] }")).remarks
 
 
@@ -179,7 +179,7 @@ def test_a_right_guess_of_a_rare_word_looks_like_a_wrong_one(rows, site, declare
 
 def test_weights_on_few_rows_show_before_the_run(rows, site):
     rows.loc[:2, "z"] = 5000
-    plan = models("ill ~ x + offset(log(z))").replace("gaussian", "poisson")
+    plan = models("ill ~ x + offset(log(z))", variables='z = { accept = ["codes"] }').replace("gaussian", "poisson")
     assert "weights rest on" in PlannedSite(site(rows), plan).site.own_cells.small[0]
 
 

@@ -10,8 +10,13 @@ import pytest
 import statsmodels.formula.api as smf
 
 import fedbus
+from fedbus.statistics.fits.formula import Formula, Rows, Variable
+from fedbus.statistics.fits.linear import LinearFit
+from fedbus.statistics.fits.local import derivatives_at, without_held_out
+from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.row_terms import class_intercepts, logistic_terms
 from tests.unit.tools.sites.test_exact_fits import agreed, fit, sites
+from tests.unit.tools.sites.test_fits import exported, predicted, predictor_in
 from tests.unit.tools.sites.test_fits import own_folder as own_folder
 
 UNADJUSTED = "not adjusted for the site"
@@ -63,6 +68,24 @@ def test_each_site_has_its_own_intercept_and_predictions_a_common_one():
     assert risks.mean() == pytest.approx(rows.died.mean(), abs=1e-6)
 
 
+def test_a_site_scores_the_model_that_the_fit_would_give_without_its_test_rows():
+    formula = Formula(inputs=(Variable(name="drug"), Variable(name="dose")), label=Variable(name="y"))
+    first, second = (Rows(formula, visits(site)[["drug", "dose", "y"]].to_numpy().T) for site in range(2))
+
+    def fitted(*parts: Rows) -> TableModel:
+        linear = LinearFit(has_site_intercepts=True)
+        solved = linear.start(formula)
+        while solved.result is None:
+            total = sum(linear.sums(linear.contributor_of(rows), solved.model) for rows in parts)
+            solved = linear.solve(total, solved.model, ())
+        return read_model(solved.model)
+
+    model = fitted(first, second)
+    sent = derivatives_at(model, np.array(model.origin.coefficients), first)
+    scored = without_held_out(model, first[:400], first[400:], sent)
+    assert scored.predictors(first) == pytest.approx(fitted(first[:400], second).predictors(first), abs=1e-4)
+
+
 def test_with_masks_the_title_says_that_the_site_is_ignored():
     agreed(confounded(), "died")
     run = fit(masked=True)
@@ -70,7 +93,7 @@ def test_with_masks_the_title_says_that_the_site_is_ignored():
     assert title_of(run).endswith(UNADJUSTED)
 
 
-def test_a_site_without_events_and_a_column_of_the_site_stop_nothing():
+def test_a_site_without_events_and_a_column_of_the_site_stop_nothing(capsys, monkeypatch):
     tables = confounded()
     with_idle_site = [*tables, tables[0].assign(died=0)]
     agreed([rows.assign(beds=100 + 10 * site) for site, rows in enumerate(with_idle_site)], "died")
@@ -79,6 +102,9 @@ def test_a_site_without_events_and_a_column_of_the_site_stop_nothing():
     expected = smf.logit("died ~ drug + C(site)", pooled(tables)).fit(disp=False)
     assert estimates(run).estimate["drug"] == pytest.approx(expected.params["drug"], abs=1e-6)
     assert "constant within each site: beds" in " ".join(estimates(run).attrs["notes"])
+    exported(run)
+    of_known_site, of_new_site = predicted(pd.DataFrame({"drug": 1, "beds": [100, 500]}), capsys, monkeypatch)
+    assert predictor_in(of_known_site) == predictor_in(of_new_site)
 
 
 def test_a_category_within_the_sites_takes_the_place_of_their_intercepts():
