@@ -23,6 +23,7 @@ from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.description import LONGEST_NAME
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows
 from fedbus.statistics.fits.table_fit import TableFit
+from fedbus.tools.sites.coded_labels import fitting_a_join
 from fedbus.tools.sites.fits.codes import named_codes
 from fedbus.tools.sites.fits.outliers import capped, outlier_cells, with_usual_label
 from fedbus.tools.sites.fits.outlines import outline_of
@@ -30,7 +31,6 @@ from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.tools.sites.questions.labels import fitting_a_join
 from fedbus.tools.sites.table_fit import MAP_HINT, invalid_values_in_words
 
 _NAME_THE_TABLE = "name the table itself, and not the prepared folder"

@@ -30,12 +30,12 @@ from fedbus.data.wording import Note
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows, Variable
 from fedbus.statistics.prepared_rows import PreparedRows
+from fedbus.tools.sites.coded_labels import coded_labels
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.encoder import Encoder
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.memory import check_memory
 from fedbus.tools.sites.own_schema import write_own_schema
-from fedbus.tools.sites.questions.labels import coded_labels
 from fedbus.tools.sites.read_table import Indices, ReadTable, read_table
 from fedbus.tools.sites.site_data import checked_findings, keep_findings
 from fedbus.tools.sites.split_history import keep_split, read_split

@@ -27,11 +27,11 @@ from fedbus.data.wording import listed, number_of, quoted
 from fedbus.statistics.studies.expressions import UNFIT, Frame, Mask
 from fedbus.statistics.studies.plan import DeclaredColumn, StudyPlan
 from fedbus.tools.sites import table_fit
+from fedbus.tools.sites.coded_labels import coded_labels
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fits.small_cells import have_rare_word
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.memory import check_memory
-from fedbus.tools.sites.questions.labels import coded_labels
 from fedbus.tools.sites.studies.declarations import answers_in_plan, as_in_schema, questions_in_plan
 
 _COPIES = 4

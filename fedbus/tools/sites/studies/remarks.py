@@ -19,8 +19,8 @@ from fedbus.data.wording import quoted, short
 from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.description import LONGEST_NAME
 from fedbus.statistics.studies.plan import CalibrationEntry, CurvesEntry
+from fedbus.tools.sites.coded_labels import fitting_a_join
 from fedbus.tools.sites.participant import OwnCells
-from fedbus.tools.sites.questions.labels import fitting_a_join
 from fedbus.tools.sites.studies.admission import StudyAdmission
 from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.outlines import outlines_of
