@@ -72,6 +72,7 @@ MAX_UPDATE_NORM = field(lambda run: run.max_update_norm)
 NORM_ACTION: SettingField[NormAction] = field(lambda run: run.over_norm)
 CLIP_TO_MEDIAN = field(lambda run: run.clip_to_median)
 OUTLIER_FACTOR = field(lambda run: run.outlier_factor)
+EARLIER_NORM = field(lambda run: run.earlier_norm)
 
 QUORUM = field(lambda run: run.quorum)
 QUORUM_FRACTION = field(lambda run: run.quorum.fraction)

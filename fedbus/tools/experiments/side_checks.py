@@ -13,6 +13,7 @@ from fedbus.tools.experiments.dimensions import label_of
 from fedbus.tools.experiments.experiment_run import ExperimentRun, same_evaluation
 from fedbus.tools.experiments.run_scores import size_of
 from fedbus.tools.experiments.sides import Side
+from fedbus.tools.run_control.inheritance import without_derived
 from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.parsing import RunFileError
 
@@ -76,7 +77,7 @@ def _note_on_settings(first: ExperimentRun, second: ExperimentRun) -> str:
 
 
 def _flat_settings(run: ExperimentRun) -> dict[str, object]:
-    settings = file_names(run.config.model_dump(mode="json"))
+    settings = file_names(without_derived(run.config, run.config.model_dump(mode="json")))
     return dict(flat({**settings, "sources.partition": run.sources.partition}))
 
 

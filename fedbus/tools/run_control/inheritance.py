@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from fedbus.agents.core.rounds.outliers import OUTLIER_FACTOR
 from fedbus.agents.core.rounds.protected_settings import with_changed_protection
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
@@ -24,7 +25,7 @@ def merge_settings(earlier: RunConfig, changes: Draft) -> Draft:
         kept = kept.without(fields.TRAIN_ON, fields.AUGMENTED_COPIES, fields.BATCH_SIZE)
     if fields.STRATEGY in changes and changes.get(fields.STRATEGY) != earlier.strategy:
         kept = kept.without(fields.STRATEGY_SETTINGS)
-    if fields.ROUNDS in changes and earlier.training.learning_rate_decay == default_decay(earlier.rounds):
+    if fields.ROUNDS in changes and _has_default_decay(earlier):
         kept = kept.without(fields.LEARNING_RATE_DECAY)
     if fields.SOURCES in changes:
         # The default depends on the data: only in the bundled sample, some labels are replaced by wrong ones.
@@ -35,6 +36,20 @@ def merge_settings(earlier: RunConfig, changes: Draft) -> Draft:
     # This applies all changes. It also drops the earlier privacy noise if the changes set another ε.
     merged = with_changed_protection(kept, changes)
     return Draft(_without_none(merged.as_tables()))
+
+
+def without_derived(config: RunConfig, settings: Settings) -> dict[str, Any]:
+    """Return a dump of the config without the values that follow from other settings, and that nobody has chosen."""
+    derived = [fields.EARLIER_NORM]
+    if _has_default_decay(config):
+        derived.append(fields.LEARNING_RATE_DECAY)
+    if config.outlier_factor == OUTLIER_FACTOR:
+        derived.append(fields.OUTLIER_FACTOR)
+    return Draft(settings).without(*derived).as_tables()
+
+
+def _has_default_decay(config: RunConfig) -> bool:
+    return config.training.learning_rate_decay == default_decay(config.rounds)
 
 
 def _without_none(table: Settings) -> dict[str, Any]:

@@ -32,6 +32,7 @@ from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.listed_runs import ListedRun, read_summaries
 from fedbus.tools.cli.shared.shared_options import RunArgument
 from fedbus.tools.cli.shared.token_options import for_researchers
+from fedbus.tools.run_control.inheritance import without_derived
 from fedbus.tools.run_control.run_lookup import events_so_far, users_at_edges
 from fedbus.tools.views.own_labeller import own_labeller_of
 
@@ -293,7 +294,7 @@ def further_settings(config: RunConfig, *, has_training: bool = True) -> dict[st
     """Return the attack, and the other settings that differ from their defaults, by their labels."""
     omitted = _OTHER_ROWS if has_training else _OTHER_ROWS | {"training": True}
     content = config.model_dump(mode="json", exclude=omitted, exclude_defaults=True, exclude_none=True)
-    rows = dict(_labelled_settings(content))
+    rows = dict(_labelled_settings(without_derived(config, content)))
     if (attack := config.attack) is not None:
         strength = "" if attack.strength is None else f", strength {attack.strength:g}"
         target = f", target {attack.target}" if attack.kind == "backdoor" else ""
