@@ -67,7 +67,7 @@ class RoundAggregation:
 
     def __init__(self, started: RunStarted, number: int, joined: Mapping[str, UserJoined] | None = None) -> None:
         self.state = round_state(started, number, rejects_outliers=rejects_outliers(started.config))
-        self.state.outlier_rule = outlier_rule(started.config)
+        self.state.outlier_rule = outlier_rule(started.config, has_batch_norms=bool(started.batch_norms))
         self._joined = {} if joined is None else joined
         self._started = started
         self.config = started.config

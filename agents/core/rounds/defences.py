@@ -48,7 +48,7 @@ def default_outlier_factor(config: RunConfig) -> float | None:
     return OUTLIER_FACTOR if config.round_updates >= _fewest_updates(config) else None
 
 
-def outlier_rule(config: RunConfig) -> OutlierRule | None:
+def outlier_rule(config: RunConfig, *, has_batch_norms: bool = False) -> OutlierRule | None:
     """Return the strict rule for a run's first round, or None if the run has none."""
     if not config.outlier_factor or config.sends_sums or is_defended(config):
         return None
@@ -58,6 +58,8 @@ def outlier_rule(config: RunConfig) -> OutlierRule | None:
         fewest=_fewest_updates(config),
         decay=training.learning_rate_decay,
         counts_trained=bool(training.time_limit_s or training.stragglers),
+        # Own code may ignore the learning rate, and running statistics always do.
+        follows_rate=not (config.learning.has_own_training or has_batch_norms),
         earlier=config.earlier_norm or 0.0,
     )
 

@@ -7,7 +7,7 @@ users have little to learn, but they end soon above it. The median would therefo
 
 Honest users do stand out once the model has learned what the others have: the only one with a rare class keeps its norm
 while theirs fall. So the limit never falls below the usual norms of earlier rounds. These are stored as multiples of
-the learning rate, which decays.
+the learning rate, if norms decay with it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from fedbus.agents.core.learning.limits import OUTLIER_NORM
 OUTLIER_FACTOR = 2.0
 """Default multiple of the usual norm above which an update is left out.
 
-On images and tables, also with unequal and non-IID users, no honest update of a first round reached 1.7.
+With more, a reversed update of three times its size harms non-IID runs.
 """
 _EARLIER_FACTOR = 1.5
 """An update stays if it is within this multiple of the usual norm of an earlier round."""
@@ -53,14 +53,20 @@ class OutlierRule:
         fewest: the number of non-zero updates from which a round has a usual norm.
         decay: that of the learning rate. A stale update was trained with a higher rate.
         counts_trained: whether clients can stop early, so that only the examples that they have trained on count.
-        earlier: the largest usual norm of the earlier rounds, divided by its learning rate; 0 if there is none.
+        follows_rate: whether norms shrink with the learning rate.
+        earlier: the largest usual norm of the earlier rounds, in its ``unit``, or 0.
     """
 
     factor: float
     fewest: int
     decay: float = 1.0
     counts_trained: bool = False
+    follows_rate: bool = True
     earlier: float = 0.0
+
+    def unit(self, rate: float) -> float:
+        """Return the unit of ``earlier`` in a round with this learning rate."""
+        return rate if self.follows_rate else 1.0
 
     def outliers(self, updates: Mapping[str, UpdateSize], rate: float) -> list[str]:
         """Return the users whose updates are left out of a round with this learning rate."""
@@ -83,13 +89,13 @@ class OutlierRule:
         norms = [update.norm for update in updates if update.norm > 0]
         if len(norms) < self.fewest:
             return self.earlier
-        return max(self.earlier, float(f"{_usual(norms) / rate:.2g}"))
+        return max(self.earlier, float(f"{_usual(norms) / self.unit(rate):.2g}"))
 
     def _limit(self, updates: Collection[UpdateSize], rate: float) -> float:
         """Return the largest norm that a user with the usual number of examples may have."""
         norms = [update.norm for update in updates if update.norm > 0]
         usual = _usual(norms)
-        earlier = self.earlier * rate
+        earlier = self.earlier * self.unit(rate)
         if len(norms) < self.fewest:
             # Only earlier rounds can tell what is usual.
             return self.factor * max(usual, earlier) if earlier else math.inf
@@ -130,8 +136,8 @@ class SureNorms:
 
     @property
     def limit(self) -> float:
-        """The norm up to which an update is no outlier."""
+        """The norm up to which an update is sure to count."""
         if self._rule is None:
             return OUTLIER_NORM
-        of_earlier = min(_EARLIER_FACTOR, self._rule.factor) * self._rule.earlier * self._rate
+        of_earlier = min(_EARLIER_FACTOR, self._rule.factor) * self._rule.earlier * self._rule.unit(self._rate)
         return min(OUTLIER_NORM, max(self._rule.factor * self._largest[0], of_earlier))

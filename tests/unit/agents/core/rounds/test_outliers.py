@@ -168,6 +168,7 @@ def test_a_user_stays_whose_norm_has_not_fallen_with_the_others() -> None:
     assert not rule.outliers(sizes(*[0.01] * 19, 0.75), rate=0.05)
     assert rule.outliers(sizes(*[0.01] * 19, 0.76), rate=0.05)
     assert rule.outliers(sizes(*[0] * 19, 1.01), rate=0.05)
+    assert not replace(rule, follows_rate=False, earlier=1).outliers(sizes(*[0.01] * 19, 1.5), rate=0.05)
 
 
 @given(st.lists(st.floats(0, 50), min_size=1, max_size=40), st.integers(1, 40), st.sampled_from([0, 0.1, 5]))
