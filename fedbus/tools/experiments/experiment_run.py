@@ -38,7 +38,7 @@ DEVICES = "devices"
 STARTS_AT = datetime(2026, 1, 1, tzinfo=UTC)
 """Virtual time at which runs with devices start. If it changed, other devices would be available."""
 
-RESULTS = 6
+RESULTS = 7
 """Increase this number with a change to fedbus after which the same settings give other results, such as a corrected
 attack or training step. Experiments then simulate all runs again. They notice changes of strategies by themselves."""
 
