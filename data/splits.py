@@ -18,8 +18,10 @@ from numpy.typing import NDArray
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Groups, Related, sizes_of
 from fedbus.data.owner_groups import TINY_CLASS_SIZE, Counts, Owner, choose_owners, counts_of, owners_of, total_of
+from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.spellings import folded
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, some_of
 
 MIN_USERS = 5
@@ -32,6 +34,7 @@ _LEAK_WARNING = "so the evaluation can be much better than it would be for new u
 _FEW_GROUPED = 0.05
 _MANY_GROUPS = 20_000
 """If so small a share of the examples is in groups, or there are so many groups, chance keeps the classes' shares."""
+FindPersons = Callable[[Sequence[Table]], Persons]
 Split = Literal["by-user", "within-users"]
 
 
@@ -46,6 +49,7 @@ class Splitter:
         split: whether to hold out whole users. By default, they are held out if the data allow it.
         note: receives a sentence on the held-out users, or on users who are in both parts.
         latest: the column of times whose latest examples are held out, or `ROW`.
+        find_persons: returns the persons of the rows of tables. That of `fedbus.data.sites` lies in a higher layer.
     """
 
     share: float | None = None
@@ -54,6 +58,7 @@ class Splitter:
     note: Note = lambda sentence: None
 
     latest: str | None = None
+    find_persons: FindPersons = lambda tables: EACH_ROW
 
     def indices(
         self,

@@ -16,7 +16,7 @@ from fedbus.data.preparing.related import related_examples
 from fedbus.data.preparing.table_rows import vectors_like, vectors_of
 from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, without_labels
 from fedbus.data.preparing.text_windows import split_windows
-from fedbus.data.splits import Splitter
+from fedbus.data.splits import FindPersons, Splitter
 from fedbus.data.tables.schema import ContinuousLabel
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import open_tokenizer
@@ -33,6 +33,7 @@ def examples_of(
     values: int | None = None,
     like: EarlierDataset | None = None,
     seed: int = 0,
+    find_persons: FindPersons = Splitter.find_persons,
     note: Note = lambda sentence: None,
 ) -> list[Examples]:
     """Convert the result of `read_sources` into labelled examples for users, followed by held-out ones if requested.
@@ -46,6 +47,7 @@ def examples_of(
         values: length of this model's input vector.
         like: an earlier dataset. The examples get its columns and classes, and those of other classes are skipped.
         seed: random seed for shuffling rows.
+        find_persons: finds the persons of a table, who are held out whole.
         note: receives a sentence on each guess, and on skipped data.
     """
     if other is not None and type(content) is not type(other):
@@ -53,7 +55,7 @@ def examples_of(
             "one source has texts, the other a table or images", hint="hold out examples of the same kind"
         )
     contents = [content] if other is None else [content, other]
-    splitter = Splitter(share, seed, options.split, note, options.latest)
+    splitter = Splitter(share, seed, options.split, note, options.latest, find_persons)
     earlier_classes = None
     if like is not None and like.manifest is not None:
         earlier_classes = like.manifest.classes
@@ -136,5 +138,5 @@ def _split(examples: Examples, splitter: Splitter, options: SourceOptions) -> li
     labels = [None if is_continuous else entry.label for entry in entries]
     users = [entry.user for entry in entries]
     columns = examples.table.columns if examples.table else ()
-    find_related = partial(related_examples, examples.values, columns, examples.origin, options)
+    find_related = partial(related_examples, examples.values, columns, examples.origin, options, splitter.find_persons)
     return examples.divided(splitter.indices(users, labels, examples.origin, find_related))

@@ -23,9 +23,7 @@ from fedbus.data.example_groups import (
 from fedbus.data.examples import Examples
 from fedbus.data.images.image_sources import ImageSource, origin_of
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.sites.content_keys import image_keys
-from fedbus.data.sites.persons import find_persons
-from fedbus.data.splits import MIN_USERS
+from fedbus.data.splits import MIN_USERS, FindPersons
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import Column
@@ -34,25 +32,33 @@ from fedbus.data.wording import Note, number_of
 
 
 def related_examples(
-    values: NDArray[Any], columns: Sequence[Column], origin: Origin | None, options: SourceOptions
+    values: NDArray[Any],
+    columns: Sequence[Column],
+    origin: Origin | None,
+    options: SourceOptions,
+    find_persons: FindPersons,
 ) -> Related:
     """Return the copies and the persons of encoded examples."""
-    return _with_persons(copies_of(values, columns), [origin], options)
+    return _with_persons(copies_of(values, columns), [origin], options, find_persons)
 
 
-def related_images(images: Sequence[ImageSource], options: SourceOptions) -> Related:
-    """Return the equal files among images, and their persons if a table lists them."""
-    copies = copies_among(groups_of_numbers(image_keys(images)))
-    return _with_persons(copies, [origin_of(images)], options)
+def related_images(
+    images: Sequence[ImageSource], keys: NDArray[np.uint64], options: SourceOptions, find_persons: FindPersons
+) -> Related:
+    """Return the copies among images by the `keys` of their files, and their persons if a table lists them."""
+    copies = copies_among(groups_of_numbers(keys))
+    return _with_persons(copies, [origin_of(images)], options, find_persons)
 
 
-def column_of_persons(origin: Origin, options: SourceOptions) -> str | None:
+def column_of_persons(origin: Origin, options: SourceOptions, find_persons: FindPersons) -> str | None:
     """Return the column whose persons a split keeps whole, if there is one."""
-    found = _find([origin], options)
+    found = _find([origin], options, find_persons)
     return found[1] if found else None
 
 
-def without_related(training: Examples, held_out: Examples, options: SourceOptions, note: Note) -> Examples:
+def without_related(
+    training: Examples, held_out: Examples, options: SourceOptions, find_persons: FindPersons, note: Note
+) -> Examples:
     """Return the held-out examples without copies of training examples, and without the persons of the training.
 
     This is for sides that something else has chosen: a second source, the users or the time. Raises PreparationError
@@ -63,7 +69,7 @@ def without_related(training: Examples, held_out: Examples, options: SourceOptio
     trained = slice(len(training))
     # The numbers of persons may begin again for each user.
     if not any(entry.user for entry in training.entries):
-        related = _with_persons(related.copies, [training.origin, held_out.origin], options)
+        related = _with_persons(related.copies, [training.origin, held_out.origin], options, find_persons)
     is_left_out = in_groups_of(related.copies, trained)[len(training) :]
     reason = "equal training examples"
     hint = "hold out a fraction of one source instead: --held-out 0.2"
@@ -98,13 +104,15 @@ def equal_cells(values: NDArray[Any], columns: Sequence[Column]) -> Iterator[Gro
         yield equal_examples(values[:, span])
 
 
-def _with_persons(copies: Groups, origins: Sequence[Origin | None], options: SourceOptions) -> Related:
+def _with_persons(
+    copies: Groups, origins: Sequence[Origin | None], options: SourceOptions, find_persons: FindPersons
+) -> Related:
     known = [origin for origin in origins if origin is not None]
-    found = _find(known, options) if len(known) == len(origins) else None
+    found = _find(known, options, find_persons) if len(known) == len(origins) else None
     return Related(copies, *found) if found else Related(copies)
 
 
-def _find(origins: Sequence[Origin], options: SourceOptions) -> tuple[Groups, str] | None:
+def _find(origins: Sequence[Origin], options: SourceOptions, find_persons: FindPersons) -> tuple[Groups, str] | None:
     """Return the persons of the examples of all origins and their column, unless an option asks for known persons."""
     tables = [*map(_other_columns, origins)]
     if options.split == "within-users" or options.latest or not tables[0].columns:

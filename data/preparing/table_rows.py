@@ -116,7 +116,9 @@ def vectors_of(
     input_names = [name for name in table.columns if name not in (label, user)]
     if splitter.share and not (user or values or options.column):
         # An id says nothing about the new persons of the test set.
-        person = column_of_persons(Origin(rows.contents, np.arange(len(rows.table)), label), options)
+        person = column_of_persons(
+            Origin(rows.contents, np.arange(len(rows.table)), label), options, splitter.find_persons
+        )
         input_names = [name for name in input_names if name != person] or input_names
     columns, left_out = _input_columns(rows, input_names, label, values)
     columns = tuple(_with_missing_codes(column, codes) for column in columns)
@@ -129,7 +131,9 @@ def vectors_of(
     # 4. Divide the rows. The split is stratified by class, and a regression target has none.
     strata = [None] * len(rows.labels) if is_regression else rows.labels.tolist()
     users = users_of(rows.table, user)
-    find_related = partial(related_examples, rows.values, columns, replace(rows.origin, label=label), options)
+    find_related = partial(
+        related_examples, rows.values, columns, replace(rows.origin, label=label), options, splitter.find_persons
+    )
     parts = replace(splitter, note=details.append).indices(users, strata, rows.origin, find_related)
 
     # 5. Record all decisions in the schema.

@@ -31,6 +31,7 @@ from fedbus.data.preparing.options import Preparation
 from fedbus.data.preparing.related import without_related
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
+from fedbus.data.sites.persons import find_persons
 from fedbus.data.splits import note_common_users
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, Progress, some_of
@@ -227,6 +228,7 @@ def _prepare_examples(
         values=vector_length,
         like=earlier,
         seed=request.seed,
+        find_persons=find_persons,
         note=note,
     )
     has_schema = earlier is not None and earlier.table is not None
@@ -239,7 +241,7 @@ def _prepare_examples(
         )
 
     if _may_be_related(parts, request, share):
-        parts[1] = without_related(parts[0], parts[1], request, note)
+        parts[1] = without_related(parts[0], parts[1], request, find_persons, note)
     is_scaled = request.standardise
     if is_scaled is None:
         # Artifacts may have been built for values as they are, so a model's data are only scaled on request.

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.model_input import read_model_input
@@ -26,6 +25,8 @@ from fedbus.data.images.writing import Target, check_readable, prepare
 from fedbus.data.preparing.earlier import EarlierDataset
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.preparing.related import related_images
+from fedbus.data.sites.content_keys import image_keys
+from fedbus.data.sites.persons import find_persons
 from fedbus.data.splits import Splitter
 from fedbus.data.wording import Note, Progress, some_of
 from fedbus.tools.run_control.prepared_data import PreparedData, dataset_folders, dataset_name, remove_other_layout
@@ -65,7 +66,9 @@ def prepare_images(
     splitter = Splitter(share, request.seed, request.split, note, request.latest)
     owners = [source.user for source in sources]
     labels = [source.label for source in sources]
-    indices_of_parts = splitter.indices(owners, labels, origin_of(sources), partial(related_images, sources, request))
+    indices_of_parts = splitter.indices(
+        owners, labels, origin_of(sources), lambda: related_images(sources, image_keys(sources), request, find_persons)
+    )
     parts = [_selected(sources, indices) for indices in indices_of_parts]
     parts += separate_held_out
 
