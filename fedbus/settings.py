@@ -115,8 +115,8 @@ class RunSettings(TypedDict, total=False):
     """With secure aggregation, this minimum of rows applies to the total of an analysis plan or fit. It replaces the
     own minimum of each site that has agreed to that."""
     outlier_factor: float | None
-    """A round leaves out updates whose L2 norm exceeds this multiple of its usual norm. 0: never. Default: 2.5, in
-    rounds of at least 5 updates, or 10 at sites and with own code."""
+    """A round leaves out updates whose L2 norm exceeds this multiple of its usual norm. 0: never. Default: 2, in rounds
+    of at least 5 updates, or 10 at sites and with own code."""
     earlier_norm: float | None
     """The largest usual norm of the run that this one continues, divided by its learning rate."""
     sources: SourcesSettings

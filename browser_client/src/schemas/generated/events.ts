@@ -45,7 +45,7 @@ export const WITHHELD = {
 /** Why a real user does not train, or sends no scores. */
 export const PROBLEMS = {
   missing_column: 'it lacks or withholds a column',
-  unreadable_column: 'a column of its table has another type',
+  unreadable_column: 'a column of its table has another type, or cells with two readings',
   other_unit: 'a column of its table has another unit',
   unknown_class: 'it has a class that the run lacks',
   unfit_data: 'its data do not fit the model',
@@ -121,6 +121,8 @@ export const QUESTIONS = {
   thousands: '{column} has numbers such as 1,234 that may be fractions',
   minus: '{column} has cells such as 65- or (5) that may not be negative',
   labelled_number: '{column} has a code with a value label, which may not be a measurement',
+  codes: '{column} has a number far from its others, which may be a code for a missing value',
+  differences: '{column} differs so much between the sites that they may use other units or codes',
   years: '{column} has two-digit years, whose century is unclear',
   placeholders: '{column} has dates such as 1899-12-30, which programs write for a missing one',
   labels: '{column} has value labels that give its codes another meaning',
@@ -303,6 +305,7 @@ export const RoundClosed = record({
   missing: integer(0),
   through: integer(1),
   outliers: withDefault(list(integer(0)), []),
+  usual_norm: withDefault(real, 0),
 });
 export type RoundClosed = Checked<typeof RoundClosed>;
 
@@ -481,6 +484,7 @@ export const RunStarted = record({
   labeller_score: optional(LabellerScore),
   new_head: withDefault(flag, false),
   untrained: withDefault(flag, false),
+  unlearned: withDefault(list(integer(0)), []),
   fit: optional(FitProgress),
   head: optional(FirstHead),
   server_state: optional(Ref),
@@ -586,7 +590,8 @@ export const Remark = record({
   rows: optional(integer(0)),
   analyses: withDefault(list(integer(0)), []),
   question: optional(literal('spellings', 'dashes', 'none', 'NA', 'thousands', 'minus', 'labelled_number',
-    'placeholders', 'years', 'labels', 'dates', 'zones', 'mixed', 'damaged', 'header')),
+    'placeholders', 'codes', 'differences', 'years', 'labels', 'dates', 'zones', 'mixed', 'damaged', 'header')),
+  codes: withDefault(list(real), []),
 });
 export type Remark = Checked<typeof Remark>;
 

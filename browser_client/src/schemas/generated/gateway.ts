@@ -99,7 +99,7 @@ export const SharedModel = record({
 });
 export type SharedModel = Checked<typeof SharedModel>;
 
-/** The response to `GET /runs/{run}/receipts/{round}`: the updates that a round of visitors has counted. */
+/** The response to `GET /runs/{run}/receipts/{round}`: which of a visitor's updates a round has counted. */
 export const Receipt = record({ is_final: flag, counted: named(text()) });
 export type Receipt = Checked<typeof Receipt>;
 

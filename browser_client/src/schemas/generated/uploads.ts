@@ -66,6 +66,7 @@ export const Finding = record({
   advice: text(),
   options: withDefault(list(text()), []),
   doubtful: withDefault(flag, true),
+  codes: withDefault(list(real), []),
 });
 export type Finding = Checked<typeof Finding>;
 
