@@ -61,8 +61,9 @@ def logistic_intercept(predictors: Floats, outcomes: Floats) -> float:
     low, high = log_odds - predictors.max(), log_odds - predictors.min()
     intercept = log_odds - predictors.mean()
     for _ in range(_MOST_INTERCEPT_STEPS):
-        terms = logistic_terms(predictors[None] + intercept, outcomes)
-        move = terms.residuals.sum() / terms.weights.sum()
+        # This needs no deviance, whose logarithms would take most of the time.
+        means = 1 / (1 + np.exp(-np.maximum(predictors + intercept, _LOGIT_OF_NO_ROW)))
+        move = (events - means.sum()) / (means @ (1 - means))
         if abs(move) < _LAST_INTERCEPT_MOVE:
             return float(intercept + move)
         low, high = (intercept, high) if move > 0 else (low, intercept)
@@ -75,7 +76,7 @@ def logistic_intercept(predictors: Floats, outcomes: Floats) -> float:
 def class_intercepts(predictors: Floats, labels: Floats) -> Floats:
     """Return such intercepts for the predictors [classes - 1, n]. A class without rows gets the probability 0."""
     logits = logits_of(predictors)
-    present = np.unique(labels).astype(np.int64)
+    present = np.flatnonzero(np.bincount(labels.astype(np.int64)))
     shifts = np.full(len(logits), _LOGIT_OF_NO_ROW)
     shifts[present] = 0
     # Each class is solved against all others in turn. With two classes, one solution settles both.

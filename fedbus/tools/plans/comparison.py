@@ -166,7 +166,9 @@ class _ComparedColumn:
         if len({summary.unit for summary in self._by_site.values() if summary.unit}) > 1:
             self._as("units")(f"{name} has different units")
         if codings := other_codings(self.shown):
-            self._as("codes")(f"{name} has different codes ({codings})")
+            # Words in a column of numbers are value labels, which the sites compare by their codes.
+            has_labels = any(summary.type != "number" for summary in self.shown.values())
+            self._as("codes", is_weak=has_labels)(f"{name} has different codes ({codings})")
         if self._has_codes_in_sums():
             if len(self.shown) > 1 and self._may_have_unit() and not has_outlines:
                 self._as("units_not_shown")(f"the sums of {name} include its missing codes, so no units are compared")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from typing import get_args
 
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.real_users import SiteState
@@ -20,7 +21,7 @@ from fedbus.data.tables.schema import (
     TableSchema,
 )
 from fedbus.statistics.studies.doubts import ColumnDoubt
-from fedbus.statistics.studies.plan import DeclaredColumn
+from fedbus.statistics.studies.plan import Accepted, DeclaredColumn
 from fedbus.tools.plans.comparison import SiteComparison, refusal_for
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.resolving import PreparedRun
@@ -87,7 +88,8 @@ def _check_centuries(schema: TableSchema, comparison: SiteComparison) -> None:
 
 def _as_in_plan(column: Column | ClassLabel | ContinuousLabel) -> DeclaredColumn:
     # A schema can exceed the limits of a plan, which do not matter for a comparison.
-    declared = partial(DeclaredColumn.model_construct, name=column.name, accept=column.accept)
+    accept = tuple(doubt for doubt in get_args(Accepted) if doubt in column.accept)
+    declared = partial(DeclaredColumn.model_construct, name=column.name, accept=accept)
     match column:
         case CategoryColumn(categories=categories) | ClassLabel(classes=categories):
             return declared(type="category", categories=categories)

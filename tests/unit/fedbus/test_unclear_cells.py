@@ -148,11 +148,11 @@ def test_yes_and_no_follow_labels_with_remarks_and_the_living_are_no_event(tmp_p
         planned(tmp_path, sites, 'type = "yes-no"')
 
 
-def test_an_additive_model_warns_of_a_code_in_its_outcome(tmp_path):
+def test_an_additive_model_stops_for_a_code_in_its_outcome(tmp_path):
     outcome = np.where(np.arange(ROWS) % 15, Y + np.arange(ROWS) / 99, 999)
     pandas.DataFrame({"x": X, "y": outcome}).to_csv(tmp_path / "a.csv", index=False)
-    run = fitted(tmp_path, {"a": tmp_path / "a.csv"}, {"type": "number", "low": 0, "high": 2}, "additive")
-    assert any("999 or 9 seems to mean 'missing' in 'y'" in note for note in run.table("coefficients").attrs["notes"])
+    with pytest.raises(FedbusError, match=r""""gap_codes": \[999\] to 'y'"""):
+        fitted(tmp_path, {"a": tmp_path / "a.csv"}, {"type": "number", "low": 0, "high": 2}, "additive")
 
 
 def test_labels_that_contradict_another_site_fail_a_linear_model(tmp_path):

@@ -132,7 +132,8 @@ def test_enough_persons_give_the_fit_of_their_rows() -> None:
     agreed(tables)
     with_ids = fit().table("coefficients")
     agreed([rows.drop(columns="patient_id") for rows in tables])
-    pd.testing.assert_frame_equal(with_ids.drop(columns="warning"), fit().table("coefficients"))
+    # Only the errors differ, because they are clustered.
+    pd.testing.assert_series_equal(with_ids.estimate, fit().table("coefficients").estimate)
 
 
 def test_the_total_of_a_shared_minimum_counts_persons() -> None:
