@@ -95,12 +95,16 @@ def classes_to_report(setup: SiteSetup, run: SiteRun) -> tuple[int, ...] | None:
         return None
     if not reading.trains:
         return ()
+    return reading.classes if names_classes(setup, run) else None
+
+
+def names_classes(setup: SiteSetup, run: SiteRun) -> bool:
+    """Return whether a site says on joining which classes it trains on."""
     config = run.started.config
     # Class sums show the classes themselves. Secure aggregation hides what each site has trained on.
-    if not run.started.lacks_classes or config.has_class_sums or config.protection:
-        return None
-    has_few_classes = traits_of(config.kind).named_classes and len(run.dataset.classes) <= MAX_LISTED_CLASSES
-    return reading.classes if has_few_classes else None
+    if setup.code or config.has_class_sums or config.protection or not run.started.lacks_classes:
+        return False
+    return traits_of(config.kind).named_classes and len(run.dataset.classes) <= MAX_LISTED_CLASSES
 
 
 def _fingerprint_of_files(setup: SiteSetup) -> str:

@@ -23,6 +23,7 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, TableSchema
 from fedbus.data.wording import number_of, one_line
+from fedbus.tools.sites.doubts import names_classes
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.opening import adds_noise
 from fedbus.tools.sites.study import data_lines, model_line, settings_line
@@ -210,6 +211,8 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     """Describe what leaves in a run without noise from the site, and how often."""
     config = run.started.config
     yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
+    if names_classes(terms.setup, run):
+        yield "sends on joining: which of the model's classes it trains on"
     if config.fit:
         update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
         if config.table_fit == "linear" and not config.row_epsilon:
