@@ -186,7 +186,8 @@ def test_the_kind_follows_from_the_artifacts_and_the_rest_from_the_kind(of_text:
 
 def test_a_file_of_settings_says_the_same_as_options(of_text: Path) -> None:
     path = of_text / "run.toml"
-    path.write_text("[sources]\nartifacts = '.'\ndata = '.'\n[training]\nbatch_size = 3\n")
+    shutil.copytree(DEFAULT_USERS_DATA, of_text / "data")
+    path.write_text("[sources]\nartifacts = '.'\ndata = 'data'\n[training]\nbatch_size = 3\n")
     read = run_in_file(path).config
     assert (read.kind, read.steps, read.labelling.error_rate) == ("text", Steps("all", 3, 0), 0.0)
     path.write_text(as_toml(run_started(read)))
