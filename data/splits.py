@@ -28,6 +28,8 @@ MIN_USERS = 5
 """Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
 SMALL_CLASS_SHARE = 0.2
 """A class is small if it has less than this fraction of the examples of the most frequent class."""
+_MANY_HELD_OUT = 100
+"""A class with fewer held-out examples is small too, because chance would change their number by more than a tenth."""
 ROW = "row"
 """Value of `--latest` that stands for the order of the source."""
 _LEAK_WARNING = "so the evaluation can be much better than it would be for new users"
@@ -99,7 +101,7 @@ class Splitter:
         drawn = min(max(round(len(order) * self.share), 1), len(order) - 1)
         training = order[drawn:]
         held_out = order[:drawn]
-        _keep_small_classes_in_proportion(held_out, training, labels)
+        _keep_small_classes_in_proportion(held_out, training, labels, self.seed)
         _add_missing_classes(training, held_out, labels)
         _add_missing_classes(held_out, training, labels)
         return training, held_out
@@ -254,30 +256,47 @@ def note_common_users(training: Iterable[str | None], held_out: Iterable[str | N
         )
 
 
-def _keep_small_classes_in_proportion(held_out: list[int], training: list[int], labels: Sequence[str | None]) -> None:
+def _keep_small_classes_in_proportion(
+    held_out: list[int], training: list[int], labels: Sequence[str | None], seed: int
+) -> None:
     """Swap examples until each small class has its share of the held-out part, to within one example.
 
     By chance alone, a fifth of 50 examples would be anything from 5 to 15.
     """
     totals = Counter(labels)
-    share = len(held_out) / len(labels)
-    limit = SMALL_CLASS_SHARE * max(totals.values())
-    small = [label for label, count in totals.items() if TINY_CLASS_SIZE < count < limit]
-    held_counts = Counter(labels[index] for index in held_out)
-    surplus = {label: int(held_counts[label] - share * totals[label]) for label in small if label is not None}
-    # `surplus` is how many examples of a class are held out too many, and is negative for too few. The first pass moves
-    # the excess to training, and the second fetches what is lacking. Each swaps with an example of a frequent class.
-    for part, other, sign in ((held_out, training, 1), (training, held_out, -1)):
-        frequent = (position for position, index in enumerate(other) if totals[labels[index]] >= limit)
-        for position, index in enumerate(part):
-            label = labels[index]
-            if label is None or label not in surplus or sign * surplus[label] <= 0:
-                continue
-            freed = next(frequent, None)
-            if freed is not None:
-                part[position] = other[freed]
-                other[freed] = index
-                surplus[label] -= sign
+    limit = max(SMALL_CLASS_SHARE * max(totals.values()), _MANY_HELD_OUT * len(labels) / len(held_out))
+    small = {label for label, count in totals.items() if TINY_CLASS_SIZE < count < limit} - {None}
+    if not small:
+        return
+    # All other classes together are the stratum None.
+    strata = [label if label in small else None for label in labels]
+    held_counts = Counter(strata[index] for index in held_out)
+    wanted = _apportioned(Counter(strata[index] for index in (*held_out, *training)), len(held_out))
+    generator = np.random.default_rng(seed)
+    leaving = _random_positions([strata[index] for index in held_out], held_counts - wanted, generator)
+    entering = _random_positions([strata[index] for index in training], wanted - held_counts, generator)
+    for one, other in zip(leaving, entering, strict=True):
+        held_out[one], training[other] = training[other], held_out[one]
+
+
+def _apportioned(totals: Counts, size: int) -> Counts:
+    """Divide `size` in proportion to `totals`. The largest remainders are rounded up."""
+    total = totals.total()
+    parts = Counter({label: count * size // total for label, count in totals.items()})
+    by_remainder = sorted(totals, key=lambda label: -(totals[label] * size % total))
+    parts.update(by_remainder[: size - parts.total()])
+    return parts
+
+
+def _random_positions(labels: Sequence[str | None], counts: Counts, generator: np.random.Generator) -> list[int]:
+    """Return so many positions of each label. Taking the first ones would skew the classes of the first users."""
+    lacking = counts.copy()
+    positions = []
+    for position in generator.permutation(len(labels)).tolist():
+        if lacking.get(labels[position]):
+            lacking[labels[position]] -= 1
+            positions.append(position)
+    return positions
 
 
 def _add_missing_classes(part: list[int], other: list[int], labels: Sequence[str | None]) -> None:

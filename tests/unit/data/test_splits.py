@@ -203,11 +203,18 @@ def test_both_parts_have_every_class_with_several_examples(share):
     assert (len(held_out), len(set(held_out)), len(set(training))) == (400 * share, 40, 40)
 
 
-@pytest.mark.parametrize("counts", [(50, 50), (97, 1, 2), (91, 3, 3, 3)])
-def test_a_split_stays_random_if_it_lacks_no_class_or_only_small_ones(counts):
+@pytest.mark.parametrize("counts", [(1000,) * 10, (9997, 1, 2)])
+def test_a_split_stays_random_if_its_classes_are_large_or_tiny(counts):
     labels = [str(label) for label, count in enumerate(counts) for _ in range(count)]
-    order = np.random.default_rng(0).permutation(100).tolist()
-    assert Splitter(0.1).indices([None] * 100, labels) == (order[10:], order[:10])
+    order = np.random.default_rng(0).permutation(10_000).tolist()
+    assert Splitter(0.1).indices([None] * 10_000, labels) == (order[1000:], order[:1000])
+
+
+@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize(("counts", "expected"), [((30, 30, 30), [6, 6, 6]), ((152, 124, 68), [30, 25, 14])])
+def test_a_small_test_set_has_the_shares_of_all_classes(counts, expected, seed):
+    _, held_out, _ = split([(None, label, count) for label, count in zip("abc", counts, strict=True)], seed=seed)
+    assert [held_out.count((None, label)) for label in "abc"] == expected
 
 
 @pytest.mark.parametrize("seed", range(10))
