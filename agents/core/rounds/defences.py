@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from fedbus.agents.core.rounds.outliers import OUTLIER_FACTOR, OutlierRule
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.strategies.accumulators import StoringStrategy
-from fedbus.agents.core.strategies.registry import built_in
+from fedbus.agents.core.strategies.accumulators import StoringStrategy, clips_closely
+from fedbus.agents.core.strategies.registry import built_in, create_strategy
 
 _FEWEST_SIMILAR = 5
 """Fewest updates that show what is usual, if all users train in the same way on similar data."""
@@ -27,6 +27,19 @@ def is_defended(config: RunConfig) -> bool:
     clips_to_median = strategy.CLIPS and bool(config.clip_to_median)
     # Robust strategies, such as the median and Krum, are recognised by the fact that they store every single update.
     return issubclass(strategy, StoringStrategy) or clips_to_median
+
+
+def withstands_one(config: RunConfig) -> bool:
+    """Return whether a run's defence is tight enough for one hostile update in a round.
+
+    A fixed limit of the norm does not count, because it can be of any size.
+    """
+    if config.sends_sums or config.strategy not in built_in():
+        return False
+    strategy = create_strategy(config.strategy, config.strategy_settings)
+    if strategy.CLIPS and clips_closely(config.clip_to_median, config.round_updates):
+        return True
+    return isinstance(strategy, StoringStrategy) and strategy.withstands_one(config.round_updates)
 
 
 def rejects_outliers(config: RunConfig) -> bool:

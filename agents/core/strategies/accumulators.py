@@ -14,6 +14,16 @@ from fedbus.agents.core.strategies.strategy import Parts, Strategy, Vector
 
 __all__ = ["EachUpdate", "MeanStrategy", "RunningMean", "ScaledParts", "StoredUpdates", "StoringStrategy"]
 
+FEWEST_FOR_MEDIAN = 3
+"""Fewest updates whose median one of them cannot choose."""
+_WIDEST_CLIP = 3
+"""Largest multiple of the median norm that still limits a hostile update. The manual advises 1.5."""
+
+
+def clips_closely(multiple: float | None, updates: int) -> bool:
+    """Return whether clipping to this multiple of the median norm limits one hostile update among so many."""
+    return 0 < (multiple or 0) <= _WIDEST_CLIP and updates >= FEWEST_FOR_MEDIAN
+
 
 class RunningMean:
     """The mean of the updates, weighted by their numbers of examples, as in FedAvg.
@@ -99,3 +109,7 @@ class StoringStrategy(Strategy[StoredUpdates]):
     def new_accumulator(self, parameters: int) -> StoredUpdates:
         """Return an empty store for the round's updates."""
         return StoredUpdates(parameters)
+
+    def withstands_one(self, updates: int) -> bool:
+        """Return whether its settings limit the influence of one hostile update among so many."""
+        return updates >= FEWEST_FOR_MEDIAN

@@ -39,6 +39,10 @@ class CentredClipping(StoringStrategy):
     )
     iterations: int = Field(default=1, ge=1, le=100, description="moves of the centre in a round")
 
+    def withstands_one(self, updates: int) -> bool:
+        """Return whether the radius is the median distance. A fixed one can be of any size."""
+        return super().withstands_one(updates) and self.radius is None
+
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Move the centre, and write the next model: the round's base model plus the centre."""
         centre = step.after["centre"]

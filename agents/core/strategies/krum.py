@@ -49,6 +49,10 @@ class ComparesUpdates(StoringStrategy):
             return f"hostile={self.hostile} needs at least {needed} updates, and a round has at most {updates}"
         return ""
 
+    def withstands_one(self, updates: int) -> bool:
+        """Return whether so many updates allow a hostile one, and the settings expect it."""
+        return self.hostile != 0 and updates >= self.UPDATES_PER_HOSTILE + 3
+
     def compare(self, updates: StoredUpdates) -> tuple[NDArray[np.float64], int]:
         """Return the squared distances between the updates, and the number of hostile ones to withstand.
 
@@ -106,6 +110,10 @@ class MultiKrum(ComparesUpdates):
         default=None, ge=1, le=MAX_COMPARED, description="number of updates to average; by default, all but ``hostile``"
     )
     weighted: bool = Field(default=False, description="weight the selected updates by their numbers of examples")
+
+    def withstands_one(self, updates: int) -> bool:
+        """Return whether it also leaves out at least one update."""
+        return super().withstands_one(updates) and (self.keep or 0) < updates
 
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Write the next model: the round's base model plus the mean of the selected updates."""

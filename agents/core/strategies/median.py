@@ -67,6 +67,10 @@ class TrimmedMean(StoringStrategy):
         "fraction of Byzantine updates",
     )
 
+    def withstands_one(self, updates: int) -> bool:
+        """Return whether at least one value is left out at each end."""
+        return self.cut * updates >= 1
+
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Write the next model: the round's base model plus the trimmed mean."""
         for block, values in updates.blocks():

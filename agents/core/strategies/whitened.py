@@ -36,7 +36,7 @@ from pydantic import Field
 from fedbus.agents.core.learning.limits import clip_factor, median_limit
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.run_config import Conflict
-from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
+from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy, clips_closely
 from fedbus.agents.core.strategies.distances import norm_of, scale_of
 from fedbus.agents.core.strategies.strategy import Step
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -71,6 +71,10 @@ class Whitened(StoringStrategy):
     reach: float | None = Field(
         default=None, gt=0, le=1_000, description="the largest share of a user's own update that a step covers"
     )
+
+    def withstands_one(self, updates: int) -> bool:
+        """Return whether ``clip`` is close to the median norm."""
+        return clips_closely(self.clip, updates)
 
     def fits(self, shapes: Sequence[tuple[int, ...]]) -> bool:
         """Return whether trained tensors with these shapes are the weights and the bias of a suitable head.

@@ -7,6 +7,7 @@ import json
 from pathlib import Path
 
 import httpx2
+import numpy as np
 import pytest
 
 from fedbus.agents.core.client_protocol.messages import ErrorMessage
@@ -14,6 +15,7 @@ from fedbus.agents.core.schemas.class_sums import FirstHead
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import id_of, new_token
+from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.tools.run_control.accountability import store_token
 from fedbus.tools.run_control.public_tokens import UndefendedRunError, missing_defence
 from tests.broker.gateway import test_visitors
@@ -45,6 +47,19 @@ async def test_a_public_token_and_an_undefended_run_exclude_each_other_in_either
     await create(bus, "later", SHOP)
 
 
+@pytest.mark.parametrize(("lacks_class", "needs"), [(False, "at least 20 examples"), (True, "has 3 each of")])
+async def test_a_test_set_that_cannot_show_a_ruined_model_is_no_defence(
+    bus: Bus, lacks_class: bool, needs: str, tmp_path: Path
+) -> None:
+    whole = load_dataset(few_held_out())
+    rows = np.flatnonzero(whole.labels != 0) if lacks_class else np.arange(1)
+    write_dataset(tmp_path, whole.manifest, [whole.manifest.entries[row] for row in rows], whole.images[rows])
+    await start_visitor_run(bus, "open", 5, strategy="fedavg", sources={"held_out": tmp_path})
+    with pytest.raises(UndefendedRunError) as refused:
+        await create(bus, "open", SHOP)
+    assert needs in refused.value.hint
+
+
 @pytest.mark.parametrize(
     ("settings", "trusted", "needs"),
     [
@@ -58,14 +73,21 @@ async def test_a_public_token_and_an_undefended_run_exclude_each_other_in_either
         ({}, 0, "--clip-to-median"),
         ({"max_update_norm": 1e9}, 0, "--clip-to-median"),
         ({"clip_to_median": 1.5}, 0, ""),
+        ({"clip_to_median": 1000}, 0, "--clip-to-median"),
+        ({"clip_to_median": 1.5, "users": 2}, 0, "users in a round"),
+        *(({"strategy": name}, 0, "") for name in ("median", "trimmed-mean", "multi-krum", "centred-clipping")),
+        ({"strategy": "trimmed-mean", "strategy_settings": {"cut": 0.05}}, 0, "--strategy"),
+        ({"strategy": "multi-krum", "strategy_settings": {"hostile": 0}}, 0, "--strategy"),
+        ({"strategy": "multi-krum", "strategy_settings": {"keep": 10}}, 0, "--strategy"),
+        ({"strategy": "centred-clipping", "strategy_settings": {"radius": 1e6}}, 0, "--strategy"),
+        ({"strategy": "whitened", "strategy_settings": {"clip": 0}}, 0, "--strategy"),
         ({"protection": {"epsilon": 8}}, 0, "without secure aggregation"),
     ],
 )
-def test_each_kind_of_run_has_its_defence(settings: dict, trusted: int, needs: str) -> None:
+async def test_each_kind_of_run_has_its_defence(bus: Bus, settings: dict, trusted: int, needs: str) -> None:
     config = config_with({"users": 10, **settings})
-    missing = missing_defence(
-        RunStarted.model_construct(config=config, head=FirstHead.model_construct(trusted=trusted))
-    )
+    started = RunStarted.model_construct(config=config, head=FirstHead.model_construct(trusted=trusted))
+    missing = await missing_defence(bus, started)
     assert needs in missing
     assert bool(missing) == bool(needs)
 

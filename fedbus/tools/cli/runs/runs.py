@@ -138,7 +138,7 @@ async def _begin(
     method = f"{config.fit_in_words} from sums" if config.fit else config.strategy
     console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
     if config.population.shares_model:
-        origin = "http://localhost:8000" if missing_defence(started) else "https://shop.example"
+        origin = "http://localhost:8000" if await missing_defence(bus, started) else "https://shop.example"
         console.print(
             f"get a link and HTML for visitors with: fedbus token create --role train --run {run} --origin {origin}",
             soft_wrap=True,
