@@ -208,7 +208,8 @@ def object_line(ref: Ref, data: bytes) -> bytes:
 @contextlib.contextmanager
 def writing(path: Path) -> Iterator[IO[bytes]]:
     """Open a file that appears complete or not at all. Compression has no timestamp, so the bytes are repeatable."""
-    with RECORDINGS.writing(path) as raw:
+    # Updates and examples belong to this account alone.
+    with RECORDINGS.writing(path, mode=0o600) as raw:
         if path.suffix != ".gz":
             yield raw
             return

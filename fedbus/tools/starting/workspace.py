@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
+from fedbus.bus.process.systems import create_private_folder
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.tools.starting.listener import PreparationListener
 
@@ -35,6 +36,8 @@ class Workspace:
     def new_folder(self) -> Path:
         """Return a folder for the datasets or the first model of a request."""
         if self._data_folder:
+            # An existing folder may be the operator's own, which keeps its permissions.
+            create_private_folder(self._data_folder)
             return self._data_folder
         atexit.register(self._temporary.close)
         return self._temporary.enter_context(temporary_folder("data"))

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.private import private_folder
 from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.photo_files import PHOTO_FOLDER, with_files
 from fedbus.tools.views.photos import Photos
@@ -35,8 +36,11 @@ def replace_report(out_dir: Path, files: Mapping[str, bytes]) -> list[Path]:
     The paths leave out the photos.
     """
     paths = REPORTS.write_all(out_dir, files, outdated=_earlier_files(out_dir))
+    photos = out_dir / PHOTO_FOLDER
+    if any(path.parent == photos for path in paths):
+        private_folder(photos)
     with contextlib.suppress(OSError):
-        (out_dir / PHOTO_FOLDER).rmdir()
+        photos.rmdir()
     return [path for path in paths if path.parent == out_dir]
 
 

@@ -12,6 +12,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_
 from fedbus.bus.client import Bus
 from fedbus.bus.process.files import link_or_copy
 from fedbus.bus.process.outputs import RECEIPT, Output
+from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import size_text
 from fedbus.tools.analysis.model_export import INFERENCE, check_model_outputs, write_model
@@ -80,6 +81,7 @@ def keep_for_export(sources: RunSources, data_folder: Path) -> None:
             continue
         needs_links = source.resolve() not in known and (source / MANIFEST_NAME).is_file()
         if needs_links:
+            create_private_folder(data_folder)
             with _LINKS.staging(target, outdated=_LINKS.written_in(target)) as staged:
                 for file in _linked_files(source):
                     link_or_copy(file, staged / file.name)

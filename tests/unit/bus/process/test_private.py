@@ -12,8 +12,12 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.connection import create_store
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.process.private import private_folder
+from fedbus.bus.recording.lines import writing
+from fedbus.tools.analysis.report.write import replace_report
 from fedbus.tools.dashboard.data_folder import DataFolder
 from fedbus.tools.review.store import opened_store
+from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.workspace import Workspace
 from fedbus.tools.system.processes import _create_private_log, _rotate
 
 
@@ -47,6 +51,15 @@ def test_stores_are_private(exists: bool, tmp_path: Path, monkeypatch: pytest.Mo
         cache_folder()
     assert {mode_of(folder) for folder in folders} == {0o700}
     assert {mode_of(file) for file in files} == {0o600}
+
+
+def test_a_demo_shares_its_report_but_no_updates_or_photos(tmp_path: Path) -> None:
+    with writing(tmp_path / "recording.jsonl.gz") as file:
+        file.write(b"{}\n")
+    Workspace(PreparationListener(), tmp_path / "data").new_folder()
+    replace_report(tmp_path, {"report-photos/a.jpg": b"photo", "report.html": b"page"})
+    names = ("recording.jsonl.gz", "data", "report-photos", "report.html")
+    assert [mode_of(tmp_path / name) for name in names] == [0o600, 0o700, 0o700, 0o644]
 
 
 def test_folders_that_others_need_keep_their_permissions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
