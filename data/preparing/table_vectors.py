@@ -26,6 +26,7 @@ from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import number_of, quoted, some_of, summarised
 
 _USUAL_CENTURY = "which count as 1969 to 2068; if that is wrong, write four digits"
+_FEW_OUTSIDE = 5
 _REMEDIES = {"mixed": "write all its cells in one notation", "placeholders": "empty these cells"}
 """The questions that only a corrected file can answer."""
 
@@ -173,6 +174,16 @@ def _refuse_doubts(column: AskedColumn, *, known: bool) -> None:
             raise TableError(f"{column.table.source}: {asked.in_words(name)}", hint=hint)
 
 
+def is_far_outside(column: NumberColumn, values: NDArray[Any], *, ranges: int) -> NDArray[np.bool]:
+    """Return which values lie outside the schema's range by more than so many of its widths, if it has a width."""
+    margin = ranges * (column.high - column.low) or math.inf
+    return (values < column.low - margin) | (values > column.high + margin)
+
+
 def _range_notes(column: NumberColumn, values: NDArray[Any]) -> list[str]:
     count = int(np.count_nonzero((values < column.low) | (values > column.high)))
-    return [f"{column.name}: {number_of(count, 'values')} outside {column.low:g} to {column.high:g}"] if count else []
+    # Some honest values always lie outside the range of sites.
+    are_most = count > max(_FEW_OUTSIDE, values.size / 2)
+    if not count or (column.is_around_mean and not are_most and not is_far_outside(column, values, ranges=1).any()):
+        return []
+    return [f"{column.name}: {number_of(count, 'values')} outside {column.low:g} to {column.high:g}"]

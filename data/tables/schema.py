@@ -80,6 +80,11 @@ class NumberColumn(Frozen):
     misfits: Misfits = "stop"
     accept: Accept = ()
 
+    @property
+    def is_around_mean(self) -> bool:
+        """Whether the range reaches `SPREAD` deviations to each side of the mean, as in the schemas of sites."""
+        return self.gap is not None and abs(self.low + self.high - 2 * self.gap) < 1e-9 * (self.high - self.low)
+
 
 class YesNoColumn(Frozen):
     """A column with two opposite words, such as yes and no, or true and false. They become 1 and 0.

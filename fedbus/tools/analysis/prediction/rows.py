@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import numpy as np
@@ -12,22 +13,24 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.errors import PreparationError, TableError
 from fedbus.data.formats.table_files import read_table
-from fedbus.data.preparing.table_vectors import encode
-from fedbus.data.tables.encode import fillings_of
+from fedbus.data.preparing.table_vectors import Encoded, encode
+from fedbus.data.tables.encode import fillings_of, positions_of
 from fedbus.data.tables.imputed_values import with_gaps
 from fedbus.data.tables.notation import Notation, find_notation
-from fedbus.data.tables.schema import SchemaFile, TableSchema
+from fedbus.data.tables.schema import NumberColumn, Scaling, SchemaFile, TableSchema
 from fedbus.data.tables.table import Table, as_text
-from fedbus.data.wording import Note
+from fedbus.data.wording import Note, some_of
 from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError, table_rows
 from fedbus.tools.analysis.prediction.model_files import EXPORT_AGAIN, beside
+from fedbus.tools.analysis.prediction.new_values import Numbers, are_absurd, new_codes, other_recording
 
 _LIKE_TRAINING = "correct the table, so that it has the columns of the training data, and cells like theirs"
+_IF_RIGHT = f'if it is right, add "accept": ["differences"] to the column in {SCHEMA_NAME} of the exported model'
 
 
 def new_rows(source: Path, graph: Path, note: Note, *, keeps_missing: bool) -> NewExamples:
     """Return the rows for the exported model ``graph``. With ``keeps_missing``, missing numbers reach it as NaN."""
-    schema = _schema_in(beside(graph, SCHEMA_NAME))
+    schema, scaling = _schema_in(beside(graph, SCHEMA_NAME))
     if source.is_dir():
         raise PredictionError(f"the model takes the rows of a table, but {source} is a folder", hint="name the table")
     try:
@@ -38,13 +41,16 @@ def new_rows(source: Path, graph: Path, note: Note, *, keeps_missing: bool) -> N
         if "--" in error.hint:
             error.hint = "save the table as UTF-8" if "--encoding" in error.hint else _LIKE_TRAINING
         raise
+    _refuse_other_recordings(source, schema, scaling, values[is_usable])
+    problems = _absurd_values(schema, values)
+    problems[~is_usable] = "it has no number and no known word"
     if not keeps_missing:
         values = np.where(np.isnan(values), fillings_of(schema), values)
     names = schema.value_names
 
-    def example_of(number: int, row: NDArray[np.float32], has_value: bool) -> Example:
-        if not has_value:
-            return Example(str(number), problem="it has no number and no known word")
+    def example_of(number: int, row: NDArray[np.float32], problem: str) -> Example:
+        if problem:
+            return Example(str(number), problem=problem)
         is_missing = np.isnan(row)
         if not is_missing.any():
             return Example(str(number), row)
@@ -52,15 +58,15 @@ def new_rows(source: Path, graph: Path, note: Note, *, keeps_missing: bool) -> N
         return Example(str(number), row, f"no value in the column {names[is_missing.argmax()]}")
 
     numbers = table.row_numbers.tolist()
-    return table_rows(numbers, map(example_of, numbers, values, is_usable))
+    return table_rows(numbers, map(example_of, numbers, values, problems))
 
 
-def _schema_in(path: Path) -> TableSchema:
+def _schema_in(path: Path) -> tuple[TableSchema, Scaling | None]:
     try:
         file = SchemaFile.model_validate_json(path.read_bytes())
     except ValidationError as error:
         raise PredictionError(f"{path} is damaged: {describe_error(error)}", hint=EXPORT_AGAIN) from None
-    return with_gaps(file.table, file.scaling)
+    return with_gaps(file.table, file.scaling), file.scaling
 
 
 def _values_of(table: Table, schema: TableSchema, note: Note) -> tuple[NDArray[np.float32], NDArray[np.bool]]:
@@ -68,6 +74,14 @@ def _values_of(table: Table, schema: TableSchema, note: Note) -> tuple[NDArray[n
     names = [column.name for column in schema.columns if column.name in table.columns]
     notation = find_notation(table, names, usual=Notation(schema.decimal, schema.day_first))
     encoded = encode(table, schema.columns, notation, known=False)
+    if codes := _new_codes(schema, encoded):
+        columns = [*schema.columns]
+        for index, column in enumerate(columns):
+            if isinstance(column, NumberColumn) and column.name in codes:
+                columns[index] = column.model_copy(update={"gap_codes": column.gap_codes + codes[column.name]})
+        encoded = encode(table, columns, notation, known=False)
+        cells = [f"{name}={code:g}" for name, found in codes.items() for code in found]
+        note(f"read as missing values: {some_of(cells, 20)}")
     for sentence in (*table.notes, *encoded.notes):
         note(sentence)
     # Imputation would hide a row of units or a footnote, which has cells, but none that fits.
@@ -75,6 +89,43 @@ def _values_of(table: Table, schema: TableSchema, note: Note) -> tuple[NDArray[n
     without_value = np.flatnonzero(~encoded.has_fitting_cell)
     is_usable[without_value] &= _have_any_cell(table.at(without_value))
     return encoded.values, is_usable
+
+
+def _number_columns(schema: TableSchema, values: NDArray[np.float32]) -> Iterator[tuple[NumberColumn, int, Numbers]]:
+    """Yield each column of single numbers, with its position and its values."""
+    for column, span in positions_of(schema.columns):
+        if isinstance(column, NumberColumn) and column.width == 1:
+            yield column, span.start, values[:, span.start].astype(np.float64)
+
+
+def _new_codes(schema: TableSchema, encoded: Encoded) -> dict[str, tuple[float, ...]]:
+    codes = {}
+    for column, _, numbers in _number_columns(schema, encoded.values):
+        if found := new_codes(column, numbers[~np.isnan(numbers)]):
+            codes[column.name] = found
+    return codes
+
+
+def _refuse_other_recordings(
+    source: Path, schema: TableSchema, scaling: Scaling | None, values: NDArray[np.float32]
+) -> None:
+    """Raise PredictionError if a column has other units or codes than in the training."""
+    findings = []
+    for column, position, numbers in _number_columns(schema, values):
+        scale = (scaling.mean[position], scaling.deviation[position]) if scaling else None
+        if finding := other_recording(column, numbers[~np.isnan(numbers)], scale):
+            findings.append(finding)
+    if findings:
+        raise PredictionError(f"{source}: {'; '.join(findings)}", hint=f"convert it; {_IF_RIGHT}")
+
+
+def _absurd_values(schema: TableSchema, values: NDArray[np.float32]) -> NDArray[np.object_]:
+    """Return a sentence for each row that has an absurd number, and an empty text for each other one."""
+    problems = np.full(len(values), "", object)
+    for column, _, numbers in _number_columns(schema, values):
+        usual = f"about {column.low:.4g} to {column.high:.4g}"
+        problems[are_absurd(column, numbers)] = f"{column.name} is far from the training's {usual}; {_IF_RIGHT}"
+    return problems
 
 
 def _have_any_cell(table: Table) -> NDArray[np.bool]:
