@@ -29,6 +29,7 @@ from fedbus.agents.core.learning.task_types import TRAITS, TaskTraits
 from fedbus.agents.core.privacy.accounting import LARGEST_USEFUL_EPSILON
 from fedbus.agents.core.privacy.audit import Audit
 from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS
+from fedbus.agents.core.rounds.learned_classes import GUESSED_AUC
 from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
@@ -88,7 +89,7 @@ from fedbus.tools.review import messages as review
 from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
 from fedbus.tools.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
 from fedbus.tools.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LITTLE_LEFT, WEAK_ACCURACY
-from fedbus.tools.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
+from fedbus.tools.views.doubts import BETTER_RECALL, USEFUL_AUC
 from fedbus.tools.views.label_doubts import ADVICE_ON_BACKBONE, FEW_LABELS, LOPSIDED_SHARE, NAMED_CLASSES
 from fedbus.tools.views.pauses import RECURRING, SHORTEST_FIRST_PAUSE_S, SHORTEST_PAUSE_S, SHORTEST_SITE_PAUSE_S
 from fedbus.tools.views.photos import Photos

@@ -6,12 +6,14 @@ output in the run's models, but exports and pages do not offer it.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.class_sums import MAX_LISTED_CLASSES
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
+    ModelEvaluated,
     ModelPublished,
     RunFinished,
     RunStarted,
@@ -19,6 +21,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
     UserJoined,
 )
+from fedbus.agents.core.schemas.results import Score
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.data.wording import some_of
@@ -27,6 +30,16 @@ FEWEST_CLASSES = 2
 """A model with fewer classes gives the same answer to everything."""
 _NAMES_IN_REASON = 150
 """Most characters of class names in a reason, which must have room for its advice."""
+GUESSED_AUC = 0.55
+"""Up to this mean AUC, probabilities are hardly better than a guess."""
+_JUDGED_ROUNDS = 3
+"""A new model often begins with one answer to everything, so a shorter trial does not fail for that."""
+_JUDGED_EXAMPLES = 10
+"""Fewer test examples can get the same answer by chance."""
+_ONE_ANSWER = (
+    "the run has learned nothing, because each of its models gives the same answer to all test examples; try more "
+    "--rounds or another --learning-rate, and else more examples or other inputs"
+)
 
 
 class LearnedClasses:
@@ -42,10 +55,16 @@ class LearnedClasses:
         """Whether the labeller has seen examples. A simulation of users without any has placeholders in its tasks."""
         self._site_trains: dict[str, bool] = {}
         """For each site that has joined, whether it has ever had a class with enough examples."""
+        self._is_constant: dict[int, bool] = {}
+        """For each evaluated round, whether its model ignores the input."""
 
     def fold(self, data: Payload) -> None:
         """Apply one event of the run. Applying it twice changes nothing."""
-        if isinstance(data, UserJoined):
+        if isinstance(data, ModelEvaluated):
+            if data.round:
+                is_constant = data.images >= _JUDGED_EXAMPLES and _ignores_input(data.updated)
+                self._is_constant.setdefault(data.round, is_constant)
+        elif isinstance(data, UserJoined):
             if data.problem is None:
                 self._site_trains[data.user] = self._site_trains.get(data.user, False) or data.classes != ()
                 self._add(data.classes)
@@ -72,9 +91,12 @@ class LearnedClasses:
         is_empty = self._is_empty(newest)
         unlearned = self._unlearned(newest, len(classes))
         learned = [name for index, name in enumerate(classes) if index not in unlearned]
-        if is_empty or (unlearned and len(learned) < FEWEST_CLASSES):
-            # An earlier failure is the better explanation.
-            reason = end.reason if end.status == "failed" else self._why_nothing(() if is_empty else learned)
+        lacks_examples = is_empty or (unlearned and len(learned) < FEWEST_CLASSES)
+        if lacks_examples or self._stays_constant():
+            reason = self._why_nothing(() if is_empty else learned) if lacks_examples else _ONE_ANSWER
+            if end.status == "failed":
+                # An earlier failure is the better explanation.
+                reason = end.reason
             return end.model_copy(update={"status": "failed", "reason": reason, "has_learned_nothing": True})
         if not unlearned:
             return end
@@ -93,6 +115,14 @@ class LearnedClasses:
         if not (self._has_examples or started.config.sites):
             return False
         return newest.model.sha256 == started.base_model.sha256
+
+    def _stays_constant(self) -> bool:
+        """Return whether an untrained model has ignored its input in all rounds."""
+        config = self._started.config
+        # The harm of an attack is a result, and personal layers are not in the evaluated model.
+        if not self._started.untrained or config.attack or config.training.personal:
+            return False
+        return len(self._is_constant) >= _JUDGED_ROUNDS and all(self._is_constant.values())
 
     def _unlearned(self, newest: ModelPublished, count: int) -> tuple[int, ...]:
         if newest.head:
@@ -125,6 +155,22 @@ class LearnedClasses:
         if self._started.config.sites:
             return f"the model and its score leave out {_names(names)}, of which no site has --min-count examples"
         return f"the model leaves out {_names(names)}, of which no user had an example"
+
+
+def _ignores_input(score: Score) -> bool:
+    """Return whether a classifier always gives the same answer, and its probabilities are of no use either.
+
+    A good model for a rare class may never choose it, but has a high AUC and a low loss.
+    """
+    if not (score.accuracy and score.precision and score.recall) or score.loss is None:
+        return False
+    # One class then has a recall of 1 and the accuracy as its precision, and all others have 0 for both.
+    classes = round(1 / score.recall)
+    has_one_answer = math.isclose(classes * score.recall, 1) and math.isclose(classes * score.precision, score.accuracy)
+    if classes < FEWEST_CLASSES or not has_one_answer:
+        return False
+    uniform_loss = math.log(classes)
+    return score.loss >= uniform_loss or (score.auc is not None and score.auc <= GUESSED_AUC)
 
 
 def _names(names: Sequence[str]) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.rounds.learned_classes import GUESSED_AUC
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
 from fedbus.agents.core.schemas.run_dataset import lines_of
@@ -21,8 +22,6 @@ BETTER_RECALL = 1.1
 """A model with more than this multiple of a guess's mean recall finds smaller classes, whatever its accuracy is."""
 USEFUL_AUC = 0.7
 """From this mean AUC on, probabilities tell classes apart, even if the largest class always wins."""
-GUESSED_AUC = 0.55
-"""Up to this mean AUC, probabilities are hardly better than a guess."""
 FEW_ROUNDS = 10
 """A shorter run is only a trial, and gets no advice."""
 ENOUGH_ROUNDS = 50
