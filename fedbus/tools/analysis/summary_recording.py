@@ -29,8 +29,8 @@ from fedbus.tools.run_control.run_models import find_models
 RecordedObjects = Literal["summary", "replay", "all"]
 """Which objects ``record_run`` records.
 
-- ``summary``: what reports, the dashboard and model exports need, without updates. Of the models, only the base model,
-  the best and the newest are recorded.
+- ``summary``: what reports, the dashboard, model exports and ``--from`` need, without updates. Of the models, only the
+  base model, the best and the newest are recorded.
 - ``replay``: also all updates and models.
 - ``all``: also the users' examples and all artifacts."""
 
@@ -41,21 +41,24 @@ async def record_run(
     path: Path,
     *,
     include: RecordedObjects = "replay",
+    can_continue: bool = True,
     progress: Callable[[int, int], None] = lambda done, total: None,
 ) -> RecordingCounts:
     """Write a run, as far as it has got, to a ``.jsonl`` or ``.jsonl.gz`` file.
 
-    Withdrawing a site from a run deletes its updates, so the recording of such a run is always a summary.
+    Withdrawing a site from a run deletes its updates, so the recording of such a run is always a summary. Unless it
+    ``can_continue``, a summary lacks the files that only the training needs.
 
     This raises the same errors as ``fedbus.bus.recording.files.record``.
     """
     # Objects that an endless run has deleted cannot be recorded any more.
     if include == "summary" or await events_so_far(bus, run, SiteWithdrawn):
-        return await record(bus, run, path, select=partial(summary_objects, bus), expired=expired_in, progress=progress)
+        select = partial(summary_objects, bus, can_continue=can_continue)
+        return await record(bus, run, path, select=select, expired=expired_in, progress=progress)
     return await record(bus, run, path, include=include, expired=expired_in, progress=progress)
 
 
-async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
+async def summary_objects(bus: EventBus, events: Sequence[Stored], *, can_continue: bool) -> list[Ref]:
     """Return the objects of a summary, each once.
 
     Raises:
@@ -72,7 +75,8 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
     refs: list[Ref | None] = [started.dataset, started.artifacts, dataset.truth]
     # Fits and own code have no ONNX graph. A fit has a table of results instead.
     if started.config.has_graph:
-        refs += await _exported_files(bus, started.artifacts)
+        manifest = await read_document(bus, started.artifacts, ArtifactManifest)
+        refs += [file.ref for file in manifest.files.values()] if can_continue else _exported_files(manifest)
     if result := result_in(events):
         refs.append(result)
     refs += [models.models[number] for number in sorted(rounds)]
@@ -84,9 +88,8 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
     return list(by_digest.values())
 
 
-async def _exported_files(bus: EventBus, artifacts: Ref) -> list[Ref]:
+def _exported_files(manifest: ArtifactManifest) -> list[Ref]:
     """Return the files that an export of the run's model needs, or none if the model cannot be exported."""
-    manifest = await read_document(bus, artifacts, ArtifactManifest)
     try:
         return [manifest.files[role].ref for role in whole_model_roles(manifest)]
     except ModelExportError:

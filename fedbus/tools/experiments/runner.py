@@ -86,7 +86,8 @@ def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: C
             write_users(simulated.bus, list(events), path, workers)
         # A file with this run's digest in its name is damaged or incomplete, or the run would not have been simulated.
         path.unlink(missing_ok=True)
-        run_to_end(record_run(simulated.bus, name, path, include="summary"))
+        # A sweep would store the same training graphs with each of its runs.
+        run_to_end(record_run(simulated.bus, name, path, include="summary", can_continue=False))
     except FedbusError as error:
         return problem_of(error)
     except Exception:

@@ -22,7 +22,9 @@ from fedbus.agents.core.schemas.run_kinds import has_class_sums
 from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.agents.core.schemas.sources_spec import SITE_SOURCES
 from fedbus.agents.core.views.best import ScoredRound, name_of
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.metric import criterion_text
+from fedbus.agents.core.views.result import is_chosen
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
@@ -35,7 +37,7 @@ from fedbus.tools.run_control.lineage import withdrawn_sites_in
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
 from fedbus.tools.run_control.run_lookup import events_so_far
-from fedbus.tools.run_control.run_models import RoundChoice, find_models
+from fedbus.tools.run_control.run_models import RoundChoice, RunModels, find_models
 from fedbus.tools.run_control.run_sources import DataForModel, RunObjects, objects_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
 from fedbus.tools.run_control.site_restart import what_begins_anew, withdrawal_warning
@@ -130,7 +132,18 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
     warning = run_models.warning(number) if choice is None else ""
     notes += what_begins_anew(earlier, run.config)
     notes += map(withdrawal_warning, sorted(await withdrawn_sites_in(bus, started, number)))
-    return Successor(started.run, number, run_models.scores.get(number), warning, run, tuple(notes))
+    return Successor(started.run, number, _shown_score(started, run_models, number), warning, run, tuple(notes))
+
+
+def _shown_score(started: RunStarted, models: RunModels, number: int) -> ScoredRound | None:
+    """Return a round with its score. That of the run's result leaves out the examples that chose it, as everywhere."""
+    scored = models.scores.get(number)
+    if scored is None or number != models.result_round:
+        return scored
+    has = contents_of(started)
+    has_stop_rule = started.config.has_stop_rule
+    was_chosen = is_chosen(models.scores.values(), has, has_ended=models.has_ended, has_stop_rule=has_stop_rule)
+    return scored.on_report_half() if was_chosen else scored
 
 
 async def _usual_norm_after(bus: EventBus, started: RunStarted, number: int) -> float | None:

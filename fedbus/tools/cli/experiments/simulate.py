@@ -48,7 +48,7 @@ from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_lookup import RECORDING
 from fedbus.tools.run_control.run_models import RoundChoice
-from fedbus.tools.run_control.run_sources import RunSources, SiteSources
+from fedbus.tools.run_control.run_sources import DataForModel, RunSources, SiteSources
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.tools.simulation.devices import FLEETS
@@ -220,7 +220,13 @@ async def _from_run(
         prepared = successor.prepared
         # The model of a continued run is in the object store, and not in local files.
         assert not isinstance(prepared.sources, RunSources | SiteSources)
-        return prepared, await copy_sources(source.bus, prepared.sources, folder)
+        try:
+            return prepared, await copy_sources(source.bus, prepared.sources, folder)
+        except ObjectMissingError as error:
+            if isinstance(prepared.sources, DataForModel):
+                raise
+            hint = "name them again with --data; a recording has them only with --include all"
+            raise ObjectMissingError(f"{run} lacks the examples: {error.message}", hint=hint) from None
 
 
 async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> None:

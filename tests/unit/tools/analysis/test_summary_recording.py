@@ -13,6 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
+from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.analysis.replay import replay_run
@@ -97,6 +98,16 @@ async def test_a_summary_is_verified_except_for_the_models(recording: RecordingC
     assert (found.problems, found.updates, found.models, found.has_updates) == ([], 12, 0, False)
     without_model = [stored for stored in recording.events if not isinstance(stored.event.data, ModelPublished)]
     assert (await verify_recording(dataclasses.replace(recording, events=without_model))).problems
+
+
+def test_a_simulation_continues_from_a_summary_with_the_data_named_again(path: Path) -> None:
+    command = ["simulate", "--from", str(path), "--rounds", "1", "--workers", "1"]
+    refusal = CliRunner().invoke(app, command).exception
+    assert isinstance(refusal, ObjectMissingError)
+    assert "--data" in refusal.hint
+    data = ["--data", str(sources().users), "--held-out", str(sources().evaluated_on), "--examples", "4"]
+    result = CliRunner().invoke(app, [*command, *data, "--users", "3"])
+    assert result.exit_code == 0, result.exception
 
 
 async def test_the_best_model_can_be_exported_from_a_summary(
