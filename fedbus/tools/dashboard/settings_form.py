@@ -132,7 +132,7 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
         return tuple(_field(setting, {}) for setting in settings)
     manifest = manifest_in(basis.users)
     # The numbers of users and examples, and the partition, get defaults that suit this dataset.
-    has_labeller = isinstance(basis, LabelledSources)
+    has_labeller = isinstance(basis, LabelledSources) and basis.labeller != "truth"
     values = partition_for(manifest, has_labeller=has_labeller).by_path() | _option_defaults(basis)
     if isinstance(basis, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
