@@ -9,6 +9,6 @@ turns the content into examples. Readers return their content by part.
   `table_images.py` images.
 - Arrays and Python objects: `named_arrays.py` and `in_memory.py`.
 - Texts: `text_examples.py` for classifiers, and `text_windows.py` for language models.
-- Persons and copies, which stay on one side of the split: `related.py`.
+- Persons and copies, which stay on one side of the split: `related.py` and `panels.py`.
 - Data that are refused: `boxes.py` and `unlearned.py`.
 """

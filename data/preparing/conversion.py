@@ -12,7 +12,7 @@ from fedbus.data.examples import Examples, with_classes
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.earlier import EarlierDataset
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.related import related_examples
+from fedbus.data.preparing.related import related_examples, users_to_hold_out
 from fedbus.data.preparing.table_rows import vectors_like, vectors_of
 from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, without_labels
 from fedbus.data.preparing.text_windows import split_windows
@@ -136,7 +136,9 @@ def _split(examples: Examples, splitter: Splitter, options: SourceOptions) -> li
     # The splitter takes classes into account, and a regression target is no class.
     is_continuous = examples.table is not None and isinstance(examples.table.label, ContinuousLabel)
     labels = [None if is_continuous else entry.label for entry in entries]
-    users = [entry.user for entry in entries]
+    users: Sequence[str | None] = [entry.user for entry in entries]
+    if splitter.share:
+        users = users_to_hold_out(users, examples.origin, options, splitter.find_persons)
     columns = examples.table.columns if examples.table else ()
     find_related = partial(related_examples, examples.values, columns, examples.origin, options, splitter.find_persons)
     return examples.divided(splitter.indices(users, labels, examples.origin, find_related))

@@ -22,13 +22,20 @@ from fedbus.data.example_groups import (
 )
 from fedbus.data.examples import Examples
 from fedbus.data.images.image_sources import ImageSource, origin_of
+from fedbus.data.person_counts import EACH_ROW
 from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.panels import column_of_units, keys_of
 from fedbus.data.splits import MIN_USERS, FindPersons
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.origin import Origin
-from fedbus.data.tables.schema import Column
+from fedbus.data.tables.schema import Column, DateColumn
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, number_of
+
+_SAME_LABEL = 0.9
+"""Share of the rows that differ only in their dates which must have the same label, for them to be copies."""
+_FEWEST_MISMATCHES = 10
+"""Labels can agree beyond chance only if chance would make at least so many pairs differ."""
 
 
 def related_examples(
@@ -39,7 +46,37 @@ def related_examples(
     find_persons: FindPersons,
 ) -> Related:
     """Return the copies and the persons of encoded examples."""
-    return _with_persons(copies_of(values, columns), [origin], options, find_persons)
+    copies = copies_of(values, columns)
+    if origin is not None:
+        copies = _with_redated(copies, values, columns, origin)
+    return _with_persons(copies, [origin], options, find_persons)
+
+
+def users_to_hold_out(
+    users: Sequence[str | None], origin: Origin | None, options: SourceOptions, find_persons: FindPersons
+) -> Sequence[str | None]:
+    """Return the users for the split, or None for each if persons recur at several users, and so must decide it.
+
+    The numbers of persons may also begin again for each user. But then the labels of a number agree only by chance.
+    """
+    if options.split or origin is None or not any(users):
+        return users
+    found = _find([origin], options, find_persons)
+    labels = _labels_of(origin) if found else None
+    if found is None or labels is None:
+        return users
+    persons = found[0]
+    owners = groups_of(users)
+    order = np.lexsort((owners, persons))
+    is_pair = (np.diff(persons[order]) == 0) & (np.diff(owners[order]) != 0)
+    if origin.contents[origin.label].has_fractions:
+        labels = labels > np.median(labels)
+    here = labels[order[:-1][is_pair]]
+    there = labels[order[1:][is_pair]]
+    mismatches = np.count_nonzero(here != there)
+    by_chance = np.count_nonzero(here != np.random.default_rng(0).permutation(there))
+    are_same_persons = by_chance >= _FEWEST_MISMATCHES and 2 * mismatches < by_chance
+    return [None] * len(users) if are_same_persons else users
 
 
 def related_images(
@@ -104,6 +141,29 @@ def equal_cells(values: NDArray[Any], columns: Sequence[Column]) -> Iterator[Gro
         yield equal_examples(values[:, span])
 
 
+def _with_redated(copies: Groups, values: NDArray[Any], columns: Sequence[Column], origin: Origin) -> Groups:
+    """Add the copies that differ only in their dates, as those of repeated exports do."""
+    undated = [column for column in columns if not isinstance(column, DateColumn)]
+    labels = _labels_of(origin) if 0 < len(undated) < len(columns) else None
+    if labels is None:
+        return copies
+    parts = [values[:, span] for column, span in positions_of(columns) if not isinstance(column, DateColumn)]
+    redated = copies_of(np.hstack(parts), undated)
+    is_later = redated != np.arange(len(redated))
+    # If the label changes with the date, the rows are a series of observations.
+    if not is_later.any() or np.mean((labels == labels[redated])[is_later]) < _SAME_LABEL:
+        return copies
+    return np.where(sizes_of(redated) > 1, redated, copies)
+
+
+def _labels_of(origin: Origin) -> NDArray[Any] | None:
+    """Return a number for each example's label, if one column has the labels."""
+    if origin.label not in origin.contents.table.columns:
+        return None
+    keys = keys_of(origin.contents[origin.label])
+    return keys[origin.rows] if keys.ndim == 1 else None
+
+
 def _with_persons(
     copies: Groups, origins: Sequence[Origin | None], options: SourceOptions, find_persons: FindPersons
 ) -> Related:
@@ -118,13 +178,16 @@ def _find(origins: Sequence[Origin], options: SourceOptions, find_persons: FindP
     if options.split == "within-users" or options.latest or not tables[0].columns:
         return None
     column = options.person_column
-    if column is None:
-        persons = find_persons(tables)
-        if persons.indices is None:
-            return None
+    persons = find_persons(tables) if column is None else EACH_ROW
+    if persons.indices is not None:
         column = persons.column
         of_rows = groups_of_persons(persons.indices)
     else:
+        # In a second table, the numbers of units may begin again.
+        if column is None and len(origins) == 1:
+            column = column_of_units(origins[0])
+        if column is None:
+            return None
         of_rows = groups_of(cell for table in tables for cell in table.texts(column, "--user"))
     starts = np.cumsum([0, *map(len, tables)])
     rows = np.concatenate([origin.rows + start for origin, start in zip(origins, starts, strict=False)])

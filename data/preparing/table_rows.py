@@ -20,7 +20,7 @@ from fedbus.data.dataset import SkippedEntry
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.related import column_of_persons, related_examples
+from fedbus.data.preparing.related import column_of_persons, related_examples, users_to_hold_out
 from fedbus.data.preparing.row_labels import labels_of, row_entries, users_of
 from fedbus.data.preparing.table_vectors import encode
 from fedbus.data.preparing.unit_row import without_unit_row
@@ -34,7 +34,7 @@ from fedbus.data.tables.encode import fillings_of, positions_of
 from fedbus.data.tables.imputed_values import with_means
 from fedbus.data.tables.label import check_recurring, find_label
 from fedbus.data.tables.levels import is_continuous, level_name, levels_of, nearest_levels
-from fedbus.data.tables.missing_codes import clear_codes_among
+from fedbus.data.tables.missing_codes import clear_codes_among, code_text, codes_among_labels
 from fedbus.data.tables.notation import Notation, find_notation, units_in
 from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
@@ -130,10 +130,11 @@ def vectors_of(
 
     # 4. Divide the rows. The split is stratified by class, and a regression target has none.
     strata = [None] * len(rows.labels) if is_regression else rows.labels.tolist()
-    users = users_of(rows.table, user)
-    find_related = partial(
-        related_examples, rows.values, columns, replace(rows.origin, label=label), options, splitter.find_persons
-    )
+    origin = replace(rows.origin, label=label)
+    users: Sequence[str | None] = users_of(rows.table, user)
+    if splitter.share:
+        users = users_to_hold_out(users, origin, options, splitter.find_persons)
+    find_related = partial(related_examples, rows.values, columns, origin, options, splitter.find_persons)
     parts = replace(splitter, note=details.append).indices(users, strata, rows.origin, find_related)
 
     # 5. Record all decisions in the schema.
@@ -170,7 +171,7 @@ def _clear_codes(rows: _Rows, names: Iterable[str]) -> MissingCodes:
         if is_plain and (found := clear_codes_among(content.numbers)):
             codes[name] = found
     if rows.clear(codes):
-        cells = [f"{name}={code:g}" for name, found in codes.items() for code in found]
+        cells = [f"{name}={code_text(code)}" for name, found in codes.items() for code in found]
         rows.note(f"read as missing values: {some_of(cells, 20)}")
     return codes
 
@@ -304,6 +305,11 @@ class _Rows:
     def read_classes(self, label: str, classes: Sequence[str]) -> None:
         """Read the labels as classes, in the spelling of `classes` if there are any."""
         labels = labels_of(self.table, label, self.options, classes=classes, note=self.note)
+        codes = codes_among_labels({*labels}).difference(classes)
+        is_declared = label in self.table.nominal or label in self.table.value_labels
+        if codes and not is_declared and self.options.label_marks != "class":
+            self.note(f"read as missing labels: {some_of(sorted(codes))}; --label-marks class keeps them")
+            labels = [None if text in codes else text for text in labels]
         self.labels = object_column(labels)
         self._skip_unlabelled(label, [row for row, text in enumerate(labels) if text is None])
         if classes:

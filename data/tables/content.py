@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
@@ -13,7 +14,7 @@ from numpy.typing import NDArray
 from fedbus.data.tables.days import are_open_dates, days_of, days_of_cells, is_day_range
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, is_code, numbers_in, without_unit
-from fedbus.data.tables.table import Cells, Table, distinct_cells
+from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
 
 CellKind = Literal["number", "date", "yes-no", "words"]
 _AMOUNT_KINDS: tuple[CellKind, ...] = ("number", "date")
@@ -25,6 +26,8 @@ _MAX_MISTAKES = 10
 """Most distinct words that count as typos in a column below `READABLE_SHARE`. More suggest ids, such as `PC 17599`."""
 MANY_CLASSES = 20
 """Number of distinct values above which a column seldom has classes."""
+_GRADE = re.compile(r"\d[a-dA-D]?")
+"""A step of a short scale, such as the stages 1, 2a and 2b."""
 
 
 @dataclass(frozen=True)
@@ -158,9 +161,19 @@ def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
     words = read_as("words", column, notation)
     # Codes, such as the postcode 01234, are names and not amounts.
     has_codes = any(is_code(value) for value in values if isinstance(value, str) and value[:1] == "0")
-    if has_codes or not values:
+    if has_codes or not values or _has_lettered_grades(column):
         return words
     return _as_numbers_or_dates(column, words, notation) or words
+
+
+def _has_lettered_grades(column: Cells) -> bool:
+    """Return whether a short scale has steps such as 2a beside plain numbers. Unlike typos, these recur."""
+    if len(column.values) > MANY_CLASSES:
+        return False
+    cells = column.without(NONE)
+    grades = [as_text(value) or "" for value in cells.values]
+    recur = any(len(grade) > 1 and rows > 1 for grade, rows in zip(grades, cells.counts, strict=True))
+    return recur and any(map(str.isdigit, grades)) and all(map(_GRADE.fullmatch, grades))
 
 
 def _as_numbers_or_dates(column: Cells, words: Content, notation: Notation) -> Content | None:

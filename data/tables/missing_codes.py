@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 import numpy as np
@@ -15,6 +15,8 @@ Numbers = NDArray[np.float64]
 Indices = NDArray[np.int64]
 _USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
 """Numbers that questionnaires use as codes, such as 97, 98, 99, 777, 888 and -999.9."""
+_LABEL_CODE = re.compile(r"-(9{2,}[6-9]?|8{2,}|7{2,})|9{3,}")
+"""Those of them that are hardly ever classes, unlike 99 for "other" and the aircraft 777."""
 _MAX_ADJACENT_CODES = 3
 """Most codes at one end of a column, such as 97 for "refused", 98 for "unknown" and 99 for "no answer"."""
 _MIN_ROWS_PER_CODE = 3
@@ -62,13 +64,28 @@ def clear_codes_among(numbers: Numbers) -> tuple[float, ...]:
         return ()
     values, counts = np.unique(filled, return_counts=True)
     codes = [*filter(_is_customary, outer_codes(values, counts, len(filled), set()))]
+    # -1 often means "never" just below counts or durations, but not far below a measurement.
+    if -1 in codes and not _lies_apart(-1, values[~np.isin(values, codes)]):
+        codes.remove(-1)
     other_rows = counts[~np.isin(values, codes)].sum()
     return tuple(float(code_text(code)) for code in sorted(codes)) if other_rows > _MAX_SHARE * len(sample) else ()
 
 
 def _is_customary(value: float) -> bool:
-    # -1 often means "never".
-    return is_usual_code(value) or value in (-7, -8, -9)
+    return is_usual_code(value) or value in (-1, -7, -8, -9)
+
+
+def _lies_apart(code: float, others: Numbers) -> bool:
+    return len(others) >= _MANY_VALUES and bool(others[0] - code > np.ptp(others) / _USUAL_CODE_PARTS)
+
+
+def codes_among_labels(labels: Collection[str | None]) -> set[str]:
+    """Return the classes that are codes such as -99, unless another class is a number of several digits too."""
+    named = {label for label in labels if label is not None}
+    codes = {label for label in named if _LABEL_CODE.fullmatch(label)}
+    others = named - codes
+    has_similar = any(re.fullmatch(r"-?\d{2,}", label) for label in others)
+    return codes if len(others) > 1 and not has_similar else set()
 
 
 def code_text(code: float) -> str:

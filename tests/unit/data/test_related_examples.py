@@ -11,6 +11,7 @@ import fedbus
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Related, groups_of
 from fedbus.data.preparing.options import Preparation
+from fedbus.tools.dashboard.settings_form import LabelledSources, fields
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.request import ARGUMENTS, RUN_FILE, RunRequest
@@ -54,6 +55,44 @@ def test_copies_are_on_one_side(divide, steps):
     training, held_out = divide(rows)
     assert training.merge(held_out).empty
     assert len(held_out) == pytest.approx(192, abs=24)
+
+
+def test_patients_who_visit_several_clinics_are_on_one_side(divide):
+    rows = visits().assign(clinic=[f"c{number % 8}" for number in range(960)])
+    training, held_out = divide(rows, user="clinic")
+    assert (training.patient_id.nunique(), held_out.patient_id.nunique()) == (64, 16)
+
+
+def test_clinics_that_number_their_own_patients_are_held_out_whole(divide):
+    rows = patients(960).assign(patient_id=np.arange(960) % 96, clinic=[f"c{number // 96}" for number in range(960)])
+    assert [side.clinic.nunique() for side in divide(rows, user="clinic")] == [8, 2]
+
+
+def test_repeated_measurements_show_their_animal_under_any_header(divide):
+    rows = visits().rename(columns={"patient_id": "chick"}).assign(day=np.arange(960) % 12)
+    assert [side.chick.nunique() for side in divide(rows)] == [64, 16]
+
+
+def test_copies_with_other_dates_are_on_one_side_unless_their_labels_change(divide):
+    rows = patients().iloc[np.arange(960) % 80].assign(exported=pd.date_range("2020-01-01", periods=960))
+    assert [len(side.drop_duplicates([*"abcd"])) for side in divide(rows)] == [64, 16]
+    training, _ = divide(rows.assign(label=patients(960).label.to_numpy()))
+    assert len(training.drop_duplicates([*"abcd"])) == 80
+
+
+def test_codes_are_neither_classes_nor_measurements_and_a_lettered_stage_is_a_category(tmp_path):
+    number = np.arange(200)
+    rows = patients(200).assign(
+        label=np.where(number < 10, -99, number % 2),
+        weight=np.where(number % 10, 50 + number % 61, -1),
+        days=np.where(number % 3, 2 + number % 61, -1),
+        stage=np.where(number % 20 == 1, "2a", (1 + number % 4).astype(str)),
+    )
+    rows.to_csv(tmp_path / "rows.csv", index=False)
+    table = prepare_data(Preparation(tmp_path / "rows.csv", tmp_path / "out")).manifests[0].table
+    *_, weight, days, stage = table.columns
+    assert table.label.classes == ("0", "1")
+    assert (weight.gap_codes, days.gap_codes, stage.categories) == ((-1,), (), ("1", "2", "2a", "3", "4"))
 
 
 def test_rows_that_are_equal_by_chance_are_divided(divide):
@@ -104,3 +143,11 @@ def test_a_fit_gets_all_training_rows(conventions, tmp_path):
     settings = {"sources": {"data": str(data.folder / "users"), "model": "linear"}}
     config = RunPreparer().prepare(RunRequest.from_settings(settings, conventions)).config
     assert (data.summary.examples, config.users, config.images_per_user) == (2_044, 100, 21)
+
+
+@pytest.mark.parametrize(("labeller", "examples"), [("truth", "22"), ("openai", "20")])
+def test_the_dashboard_offers_all_rows_of_an_upload_unless_labels_cost_money(labeller, examples, tmp_path):
+    data = fedbus.prepare(patients(344), tmp_path / "data")
+    upload = LabelledSources(artifacts=tmp_path / "model", users=data.folder / "users", labeller=labeller)
+    values = {field.name: field.value for field in fields(upload)}
+    assert (data.summary.examples, values["users"], values["images_per_user"]) == (275, "13", examples)
