@@ -7,9 +7,18 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.example_groups import Groups, are_equal_by_chance, groups_of_numbers, groups_of_persons
+from fedbus.data.example_groups import (
+    Groups,
+    are_equal_by_chance,
+    copies_among,
+    groups_of_numbers,
+    groups_of_persons,
+    in_groups_of,
+    sizes_of,
+)
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.formats.text_files import Texts
@@ -31,6 +40,7 @@ from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Cells, Table
+from fedbus.data.wording import Note, number_of
 
 SitePart = Table | list[ImageSource] | Examples | Texts
 """A site's training data or its held-out data. `Examples` are prepared already."""
@@ -184,6 +194,45 @@ class Division:
             return [EACH_ROW for _ in self.parts()]
         persons = [source.persons[rows] for rows in self.rows() if len(rows)]
         return persons if source.held_out is None else [*persons, source.persons[len(source.data) :]]
+
+    def scored_parts(self, note: Note) -> tuple[list[SitePart], list[Persons]]:
+        """Return `parts` and `persons`, without those of the site's own test examples that the training has seen."""
+        parts = self.parts()
+        persons = self.persons()
+        held_out = self.source.held_out
+        # Stored splits stay, and `fedbus data prepare` has chosen the test set of prepared examples.
+        if not self.split.by_person or not isinstance(held_out, Table | list):
+            return parts, persons
+        rows = np.flatnonzero(~self._are_trained()[len(self.keys) :])
+        if len(rows) == len(held_out):
+            return parts, persons
+        count = number_of(len(held_out) - len(rows), "examples")
+        note(f"left out {count} of --held-out, because --data has the same persons or equal examples")
+        if not len(rows):
+            return parts[:1], persons[:1]
+        return [parts[0], _at(held_out, rows)], [persons[0], persons[1][rows]]
+
+    def _are_trained(self) -> NDArray[np.bool]:
+        """Return which examples of `data` and then of `held_out` have a copy or their person in `data`.
+
+        The cells decide before a run's schema reads them, so that no coordinator can probe with the count.
+        """
+        source = self.source.unmapped or self.source
+
+        def equal_in(columns: tuple[str, ...]) -> Groups:
+            parts = filter(None, (source.data, source.held_out))
+            return groups_of_numbers(np.concatenate([source.keys_of(part, Split(columns=columns)) for part in parts]))
+
+        trained = slice(len(self.keys))
+        cells = (equal_in((name,)) for name in self.split.columns)
+        is_trained = in_groups_of(copies_among(equal_in(self.split.columns), cells, only_sure=True), trained)
+        indices = self.source.persons.indices
+        if indices is not None:
+            persons = groups_of_persons(indices)
+            # An id that does not recur in the training may just number the rows of each file.
+            if sizes_of(persons[trained]).max() > 1:
+                is_trained |= in_groups_of(persons, trained)
+        return is_trained
 
     def fingerprint(self) -> int:
         """Return a number that changes with the examples, but not with their order or their notation."""

@@ -36,6 +36,7 @@ from fedbus.data.tables.few_bits import as_typed
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.levels import is_continuous
 from fedbus.data.tables.marks import NONE
+from fedbus.data.tables.missing_codes import clear_codes_among
 from fedbus.data.tables.notation import Decimal, has_unit, numbers_in
 from fedbus.data.tables.spellings import plain_label
 from fedbus.data.tables.table import Cells, Table, as_text
@@ -235,15 +236,20 @@ def _column(
     # This is [rows, numbers in a cell], because a cell can be an array.
     numbers = _as_numbers(content)[rows].astype(np.float64).reshape(len(rows), -1)
     is_read = np.asarray(~np.isnan(numbers).all(axis=1))
+    invalid = _shown_invalid_values(content, rows[~is_read], persons[~is_read], min_count)
+    is_listed = not is_text and numbers.shape[1] == 1 and _may_be_categories(name, content)
+    if content.kind == "number" and numbers.shape[1] == 1 and not is_listed:
+        # A code such as 999 counts as missing, because it would spoil the scaling of the schema.
+        is_read &= ~have_codes(numbers[:, 0], shared_codes(numbers[:, 0], persons, min_count))
+        numbers[~is_read] = np.nan
     count = int(np.count_nonzero(is_read))
-    missing = len(rows) - count - _shown_invalid_values(content, rows[~is_read], persons[~is_read], min_count)
+    missing = len(rows) - count - invalid
     fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=missing)
     if persons.count(is_read) < min_count:
         return ColumnSummary(**fields)
     if is_text:
         texts = contents.table.at(rows).texts(name, option="")
         return ColumnSummary(**fields, usual_length=usual_length(texts, open_tokenizer()))
-    is_listed = numbers.shape[1] == 1 and _may_be_categories(name, content)
     # A rare value may occur only in held-out rows. A linear fit uses those too, so the summary must not deny it.
     held_out_values = 0
     if is_listed:
@@ -260,6 +266,17 @@ def _column(
     if content.kind == "date" and content.cells and lacks_centuries(content.cells):
         fields["unit"] = SHORT_YEARS
     return ColumnSummary(**fields)
+
+
+def shared_codes(numbers: NDArray[np.float64], persons: Persons, min_count: int) -> list[float]:
+    """Return the clear codes for a missing value that at least `min_count` persons have. An array has none."""
+    codes = clear_codes_among(numbers) if numbers.ndim == 1 else ()
+    return [code for code in codes if persons.count(have_codes(numbers, [code])) >= min_count]
+
+
+def have_codes(numbers: NDArray[np.float64], codes: Sequence[float]) -> NDArray[np.bool]:
+    """Return which numbers are among the codes, also if they were stored as float32."""
+    return np.isin(numbers, [*codes, *np.array(codes, np.float32).tolist()])
 
 
 def lacks_centuries(cells: Cells) -> bool:

@@ -15,16 +15,25 @@ from fedbus.data.dataset import ExampleEntry
 from fedbus.data.examples import Examples, standardise
 from fedbus.data.person_counts import Persons
 from fedbus.data.questions.asking import answers_in_schema, open_questions
-from fedbus.data.questions.column import AskedColumn
+from fedbus.data.questions.column import AskedColumn, OpenQuestion
 from fedbus.data.questions.networks import matters_to_networks
 from fedbus.data.sites.source import SiteSource
+from fedbus.data.sites.summary import shared_codes
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.encode import fillings_of, positions_of, put_values
 from fedbus.data.tables.levels import level_name, nearest_levels
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.questions import WORDINGS
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, Scaling, TableSchema
+from fedbus.data.tables.schema import (
+    CategoryColumn,
+    ClassLabel,
+    Column,
+    ContinuousLabel,
+    NumberColumn,
+    Scaling,
+    TableSchema,
+)
 from fedbus.data.tables.single_cells import Declared, ReadColumn, read_column
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, number_of, quoted
@@ -71,6 +80,7 @@ class ReadTable:
                     name = column.declared.name
                     hint = WORDINGS[asked.question].answer(name, in_plan=False)
                     raise SiteProblemError("unreadable_column", asked.in_words(name), hint=hint, column=name)
+            _refuse_codes(column)
 
     def note_invalid_values(self, note: Note) -> None:
         """Pass a sentence on each column with cells that do not fit."""
@@ -146,6 +156,20 @@ def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: Sit
     filled = tuple(map(_with_fill_value, schema.columns))
     own_schema = schema.model_copy(update={"columns": filled, **contents.notation._asdict()})
     return ReadTable(contents, own_schema, columns, persons)
+
+
+def _refuse_codes(column: AskedColumn) -> None:
+    """Refuse clear codes such as 999. The schema must list them, so that the exported model reads them alike."""
+    declared = column.declared
+    if not isinstance(declared, NumberColumn | ContinuousLabel) or "codes" in declared.accept:
+        return
+    # The value labels of a file say what its codes mean.
+    if declared.name in column.table.value_labels:
+        return
+    if codes := shared_codes(column.values, column.persons, column.fewest):
+        asked = OpenQuestion("codes", [f"{code:.10g}" for code in codes])
+        hint = WORDINGS["codes"].answer(declared.name, codes, in_plan=False)
+        raise SiteProblemError("unreadable_column", asked.in_words(declared.name), hint=hint, column=declared.name)
 
 
 def _declared_in(schema: TableSchema) -> list[Declared]:

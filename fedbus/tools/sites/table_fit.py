@@ -26,6 +26,7 @@ from fedbus.data.sites.personal.columns import kind_of_content
 from fedbus.data.sites.personal.examples import personal_columns
 from fedbus.data.sites.rare_values import without_outliers
 from fedbus.data.sites.region_columns import has_region_name
+from fedbus.data.sites.summary import have_codes, shared_codes
 from fedbus.data.sites.units import has_other_scale
 from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.encode import positions_of
@@ -203,7 +204,8 @@ def _check_scale(column: NumberColumn | ContinuousLabel, values: Floats, min_cou
     name = column.name
     # `fedbus site schema` compares the scales too, but not those of a site that has joined later. Outliers are left
     # out, so that a few persons cannot cause the refusal.
-    numbers = without_outliers(values, min_count, persons)
+    is_code = have_codes(values, shared_codes(values, persons, min_count))
+    numbers = without_outliers(np.where(is_code, np.nan, values), min_count, persons)
     # A column called "hospital", "state" or the like has codes, which are expected to differ between sites.
     if has_other_scale(numbers, column) and not has_region_name(name) and "differences" not in column.accept:
         raise SiteProblemError(

@@ -52,3 +52,15 @@ def test_marks_and_spellings_that_cost_a_network_nothing_are_accepted(cells: lis
     table = rows(300, x=cells)
     merged(table, table)
     assert count_examples(site("lyon", table)) == 300
+
+
+@pytest.mark.parametrize("code", [999, -9])
+def test_a_clear_code_needs_its_line_in_the_schema_and_spoils_no_scaling(code: int) -> None:
+    table = rows(300, x=[code if row % 10 == 0 else 100 + row for row in range(60)])
+    assert merged(table, table).columns["x"]["gap"] == pytest.approx(130)
+    with pytest.raises(SiteProblemError) as refused:
+        count_examples(site("lyon", table))
+    assert f'"gap_codes": [{code}]' in refused.value.hint
+    set_in_x(gap_codes=[code])
+    training, _ = read_examples(site("lyon", table), code_run())
+    assert training.examples[:, -1].std() == pytest.approx(1, abs=0.1)

@@ -22,6 +22,7 @@ from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import Preparation
+from fedbus.data.sites.split_rule import Split
 from fedbus.tools.cli.datasets.artifacts import app as artifacts_app
 from fedbus.tools.cli.datasets.data import app as data_app
 from fedbus.tools.run_control.data_checks import DataMismatchError
@@ -103,7 +104,11 @@ def loss_ratio(learner: GraphLearner, base: np.ndarray, task: LocalTask) -> floa
     return after.means["loss"] / before.means["loss"]
 
 
-def test_a_site_checks_its_own_rows_and_can_follow_the_advice(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_site_checks_its_own_rows_and_can_follow_the_advice(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Only a stored split still scores the persons of the training.
+    monkeypatch.setattr("fedbus.tools.sites.site_data.read_split", lambda _: Split(columns=("age", "chol")))
     rows = patients().assign(patient=np.arange(200) // 4)
     lyon = site("lyon", rows.drop(index=rows.index[::4]), held_out=site("test", rows[::4]).data)
     agree(lyon, site("oslo", patients(1)))

@@ -46,6 +46,11 @@ def whole(rows: pd.DataFrame, **choices: object) -> SiteSetup:
     return site("lyon", rows, held_out=Path("lyon.csv"), **choices)
 
 
+def on_both_sides(rows: pd.DataFrame) -> SiteSetup:
+    """Return a site that trains on these rows, and tests on nearly equal ones."""
+    return site("lyon", rows, held_out=site("test", rows.assign(chol=rows.chol + 0.123)).data)
+
+
 def recovered_patients(setup: SiteSetup, rows: pd.DataFrame) -> int:
     """Run one step of SGD, and return how many patients' exact numbers follow from the update.
 
@@ -190,7 +195,7 @@ def test_no_input_singles_out_fewer_than_ten_rows(attack: str, monkeypatch: pyte
 def test_a_right_guess_looks_like_a_wrong_one_in_both_parts() -> None:
     def encoded(guess: str) -> list[np.ndarray]:
         edit(CHOL, category("diagnosis", "flu", "cold", guess))
-        return [part.examples for part in read_examples(whole(RARE), code_run())]
+        return [part.examples for part in read_examples(on_both_sides(RARE), code_run())]
 
     np.testing.assert_array_equal(encoded("leprosy"), encoded("plague"))
 
@@ -205,7 +210,7 @@ def test_a_rare_outlier_does_not_decide_whether_the_site_refuses_a_unit() -> Non
 def test_a_rare_class_is_neither_trained_nor_scored_nor_refused() -> None:
     def encoded(*guesses: str) -> list[np.ndarray]:
         edit(AGE, label={"type": "classes", "name": "diagnosis", "classes": ["flu", "cold", *guesses]})
-        parts = read_examples(whole(RARE), code_run())
+        parts = read_examples(on_both_sides(RARE), code_run())
         assert [(len(part.labels), part.labels.max()) for part in parts] == [(200, 1)] * 2
         return [part.examples for part in parts]
 
