@@ -45,6 +45,10 @@ _CENTRE = re.compile(r"(cent(re|er)|site|hospital|clinic|study|trial|cohort|scho
 _WITH_OTHER_MEANINGS = ("subject", "person")
 """Headers that can also have a few school subjects, or the number of a person within a household."""
 _PERSON_WITH_NUMBER = re.compile(r"(pat(ient)?|pt|p|sub(j|ject)?|s|participant|person|user|speaker|writer) ?\d.*")
+_SHORT_ID = re.compile(r"(?!(a|b|m|pa|ac|gr)id$)[a-z]{1,2} ?id")
+"""Headers such as `RID`, `eid` and `PTID`, which do not say whose id they are. A few such words are English."""
+_ANIMAL = re.compile(r"(animal|calf|chick|cow|dog|horse|monkey|mouse|pig|rabbit|rat|sheep)( ?(id|no|nr))?")
+"""The subjects of experiments. Such a column can also count animals."""
 _ID_PARTS = re.compile(r"\d+|[^\W\d_]+")
 _PLAIN_NUMBER = re.compile(r"-?\d+([.,]\d+)?")
 _INITIALS = re.compile(r"([A-Z]\.?){1,3}")
@@ -201,13 +205,18 @@ class _Rows:
     def _of_persons(self, naming: Naming) -> Iterator[_Column]:
         names = [name for name in self._names if self._namings[name] is naming]
         if naming is Naming.NONE:
-            names = [name for name in names if self._may_be_serial(name) or self._peeked.may_share_age(name)]
+            names = [name for name in names if self._is_candidate(name)]
         for name in names:
             column = self._column(name)
             if len(column.values) and (naming is Naming.NUMBER or not _has_fractions(column)):
                 column = self._with_persons(column)
                 if self._are_persons(naming, column):
                     yield column
+
+    def _is_candidate(self, name: str) -> bool:
+        """Return whether a column may name persons although its header does not say so."""
+        may_number = name in self._headers(_SHORT_ID) or name in self._headers(_ANIMAL)
+        return may_number or self._may_be_serial(name) or self._peeked.may_share_age(name)
 
     def _may_be_serial(self, name: str) -> bool:
         """Return whether a column has serial codes. Numbering a million distinct amounts would be slow and in vain."""
@@ -264,6 +273,8 @@ class _Rows:
     def _are_persons(self, naming: Naming, column: _Column) -> bool:
         if naming is Naming.NONE and self._peeked.has_serial_codes(column.name):
             return _recur_beyond_chance(column) and not self._are_mixed(column.codes)
+        if naming is Naming.NONE and self._numbers_subjects(column):
+            return _recur_often(column) and not self._are_mixed(column.codes)
         is_announced = naming in (Naming.NUMBER, Naming.NAME)
         if naming is Naming.NONE or not _look_like_ids(column, is_announced=is_announced):
             return self._share_sex_and_age(column)
@@ -271,6 +282,13 @@ class _Rows:
         if words_of(column.name) in _WITH_OTHER_MEANINGS:
             fewest_sure = MIN_GROUPS
         return len(column.values) >= fewest_sure or not self._are_mixed(column.codes)
+
+    def _numbers_subjects(self, column: _Column) -> bool:
+        """Return whether a short id has many values, or the rows of each of several animals follow each other."""
+        if column.name in self._headers(_SHORT_ID):
+            return _distinct(column) >= _MANY
+        blocks = np.count_nonzero(np.diff(column.codes[column.codes != UNKNOWN])) + 1
+        return column.name in self._headers(_ANIMAL) and MIN_GROUPS <= _distinct(column) == int(blocks)
 
     def _share_sex_and_age(self, column: _Column) -> bool:
         """Return whether the rows of each value agree in age and sex, and too many do for that to be chance."""

@@ -21,6 +21,8 @@ from fedbus.data.wording import Note, listed
 
 _UNIT_FACTOR = 2
 """Ratio of two means that suggests other units. A kilogram has 2.2 pounds."""
+_SMALLEST_FACTOR = 1.5
+"""Ratio that suffices if the deviations have it too. Haemoglobin in g/dL is 1.61 times that in mmol/L."""
 _SAME_VARIATION = 4 / 3
 _LARGE_FACTOR = 7
 """Other patients can multiply a mean by less than 7. Then the deviation must match that factor within a third."""
@@ -55,7 +57,7 @@ def without_other_units(name: str, columns: BySite, conflict: Note, *, has_advic
     Report the other sites as a conflict. With `has_advice`, the report says what follows for the schema.
 
     Evidence: a site's mean is far from the usual one, and its deviation differs by about the same factor.
-    Limits: it misses small factors, such as miles for kilometres, and columns around 0. Very different patients can
+    Limits: it misses columns around 0, and small factors in numbers that vary widely. Very different patients can
     cause a false report.
     """
     scales = _scales_by_site(columns)
@@ -64,11 +66,12 @@ def without_other_units(name: str, columns: BySite, conflict: Note, *, has_advic
     ranked = sorted(scales, key=scales.__getitem__)
     usual = _usual_site(scales, columns)
     odd = [site for site, scale in scales.items() if _is_multiple(scale, scales[usual])]
+    suspects = [*odd, *in_other_units(columns)]
     # Among hundreds of small sites, two means are always far apart.
-    ranked = [site for site in ranked if site in (usual, *odd) or columns[site].count >= _FEWEST_FOR_MEAN]
+    ranked = [site for site in ranked if site in (usual, *suspects) or columns[site].count >= _FEWEST_FOR_MEAN]
     smallest = scales[ranked[0]]
     largest = scales[ranked[-1]]
-    if not (odd or _are_far_apart(smallest.mean, largest.mean, smallest.deviation)):
+    if not (suspects or _are_far_apart(smallest.mean, largest.mean, smallest.deviation)):
         return columns
     for_schema = "if so, convert it there and write the schema again"
     if odd:
@@ -94,18 +97,21 @@ def in_other_units(columns: BySite) -> list[str]:
 
     Evidence: a measurement's mean is a multiple of the usual one, and its deviation is the same multiple.
     """
-    scales = _scales_by_site({site: column for site, column in columns.items() if column.frequent is None})
-    if not scales:
+    is_measured = any(column.frequent is None for column in columns.values())
+    # A small site has as few different numbers as a column of codes, but none of them is frequent.
+    scales = _scales_by_site({site: column for site, column in columns.items() if not column.frequent})
+    if not (is_measured and scales):
         return []
     usual = scales[_usual_site(scales, columns)]
     sites = []
     for site, scale in scales.items():
         low, high = sorted((scale, usual))
         mean_factor = high.mean / low.mean
-        tolerance = _UNIT_FACTOR if mean_factor > _LARGE_FACTOR else _SAME_VARIATION
+        # The ratio of the deviations must be closer to that of the means than to 1.
+        tolerance = _UNIT_FACTOR if mean_factor > _LARGE_FACTOR else min(_SAME_VARIATION, math.sqrt(mean_factor))
         is_proportional = 1 / tolerance < high.deviation / low.deviation / mean_factor < tolerance
         has_evidence = columns[site].count >= _FEWEST_FOR_MEAN or _is_multiple(scale, usual)
-        if has_evidence and is_proportional and _are_far_apart(low.mean, high.mean, low.deviation):
+        if has_evidence and is_proportional and _are_far_apart(low.mean, high.mean, low.deviation, _SMALLEST_FACTOR):
             sites.append(site)
     return sites
 
@@ -161,9 +167,9 @@ def has_other_scale(numbers: NDArray[np.floating], column: NumberColumn | Contin
     return _is_multiple(scale, usual) and abs(scale.mean - usual.mean) > far_deviations * usual.deviation
 
 
-def _are_far_apart(low: float, high: float, deviation: float) -> bool:
-    """Return whether two means differ both by a large factor and by several deviations."""
-    return high > max(_UNIT_FACTOR * low, low + _FAR_DEVIATIONS * deviation)
+def _are_far_apart(low: float, high: float, deviation: float, factor: float = _UNIT_FACTOR) -> bool:
+    """Return whether two means differ both by a factor and by several deviations."""
+    return high > max(factor * low, low + _FAR_DEVIATIONS * deviation)
 
 
 def _is_multiple(scale: _Scale, usual: _Scale) -> bool:

@@ -6,13 +6,14 @@ All sites get the result, so a note on data counts the sites instead of naming t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.site_readers import UPGRADE
 
+NOT_ADJUSTED = "not adjusted for the site"
 _SHOWN_NAMES = 20
 
 
@@ -24,8 +25,21 @@ def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) 
             remarks[remark.kind].append(remark)
     outdated = [site for site, answer in answers.items() if answer is None]
     notes = [*_with_upgrade(result.notes, outdated), *_on_remarks(remarks)]
+    answered = [*filter(None, answers.values())]
+    if any(answer.has_clusters for answer in answered):
+        notes += on_single_rows(answered)
     notes.sort(key=lambda note: not note.startswith(WARNING))
     return result.model_copy(update={"notes": tuple(notes)})
+
+
+def on_single_rows(answers: Collection[FitAnswer]) -> Iterator[str]:
+    """Yield which part of the sites lies outside the clusters by person. Only they can know whether that is right."""
+    without = sum(not answer.counts_persons for answer in answers)
+    if 0 < without < len(answers):
+        yield (
+            f"At {without} of {len(answers)} sites, each row counts as a person, because no id recurs there. If such a "
+            "site has only left out its column of ids, the intervals are too narrow."
+        )
 
 
 def with_warnings(result: FitResult, warnings: Iterable[str]) -> FitResult:
@@ -41,7 +55,7 @@ def with_title_for_sites(result: FitResult, model: TableModel) -> FitResult:
     # A model without an intercept is stratified by site.
     if model.fit != "linear" or basis is None or basis.has_site_intercepts or not basis.has_intercept:
         return result
-    return result.model_copy(update={"title": f"{result.title}, not adjusted for the site"})
+    return result.model_copy(update={"title": f"{result.title}, {NOT_ADJUSTED}"})
 
 
 def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:

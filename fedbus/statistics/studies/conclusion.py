@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.data.wording import number_of, one_line, some_of
-from fedbus.statistics.fits.site_notes import remarked_columns
+from fedbus.statistics.fits.site_notes import on_single_rows, remarked_columns
 from fedbus.statistics.fits.site_readers import on_guessing_sites, on_other_labels
 from fedbus.statistics.studies.differences import differences_in
 from fedbus.statistics.studies.doubts import doubts_in_words, is_among
@@ -14,10 +14,12 @@ from fedbus.statistics.studies.method import method_sentences
 from fedbus.statistics.studies.misread_columns import misread_columns
 from fedbus.statistics.studies.model import Cause, SetAside, StudyModel
 from fedbus.statistics.studies.models.level_counts import with_level_counts
+from fedbus.statistics.studies.plan import Entry, ModelEntry
 from fedbus.statistics.studies.plan_checks import columns_used
 from fedbus.statistics.studies.reasons import Circumstances, reasons_for
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, StudyResult
+from fedbus.statistics.studies.results.models import ModelResult
 
 _SHOWN_ANALYSES = 10
 _WARNINGS: dict[RemarkKind, str] = {
@@ -60,12 +62,20 @@ def _result_of(
     wrong = tuple(one_line(misread[name]) for name in columns_used(analysis.entry, study.plan) if name in misread)
     try:
         if not (causes or wrong):
-            return analysis.result(study.states[index], run.minimum)
+            return _with_note_on_persons(analysis.entry, analysis.result(study.states[index], run.minimum), run)
     except AnalysisRefusedError as error:
         causes = (Cause(kind=error.refusal.kind, subject=error.refusal.subject),)
     except WRONG_NUMBERS:
         causes = (Cause(kind="wrong_numbers"),)
     return RefusedResult(reasons=reasons_for(analysis, index, causes, run) or wrong)
+
+
+def _with_note_on_persons(entry: Entry, result: AnalysisResult, run: Circumstances) -> AnalysisResult:
+    # A column that the plan names as its cluster has to exist at every site.
+    finds_persons = isinstance(entry, ModelEntry) and entry.regression.cluster is None
+    if not (finds_persons and isinstance(result, ModelResult) and result.clusters):
+        return result
+    return result.model_copy(update={"notes": (*result.notes, *on_single_rows(run.answers.values()))})
 
 
 def _on_readers(study: StudyModel, run: Circumstances) -> list[str]:

@@ -12,6 +12,10 @@ from fedbus.statistics.studies.plan import StudyPlan
 
 _FAR_SIZES = 3
 """Difference of two sizes that suggests other units. It needs medians in a ratio above 4, and 8 always gives it."""
+_CONVERT = (
+    "the site converts its numbers, or you add this key to the column under [variables], beside any others: "
+    "value = 'ifelse(site() == \"SITE\", COLUMN * FACTOR, COLUMN)'"
+)
 
 
 def differences_in(plan: StudyPlan, answers: Iterable[FitAnswer], used: Collection[str]) -> Iterator[ColumnDoubt]:
@@ -37,7 +41,7 @@ def differences_among(columns: Sequence[str], answers: Iterable[FitAnswer]) -> I
         if _have_other_codes(outlines):
             yield ColumnDoubt("codes", name)
         elif _have_other_units(outlines):
-            yield ColumnDoubt("units", name, is_weak=not _have_two_sizes(outlines))
+            yield ColumnDoubt("units", name, in_plan=_CONVERT, is_weak=not _have_two_sizes(outlines))
         elif _are_reversed(outlines):
             yield ColumnDoubt("reversed", name)
         elif _is_constant_somewhere(outlines):

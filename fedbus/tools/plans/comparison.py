@@ -25,7 +25,7 @@ from fedbus.data.wording import Note, listed, one_line, quoted
 from fedbus.statistics.studies.doubts import ColumnDoubt, DoubtKind, doubts_in_words
 from fedbus.statistics.studies.plan import DeclaredColumn
 from fedbus.statistics.studies.plan_checks import PlanError
-from fedbus.tools.plans.conversions import conversion_line
+from fedbus.tools.plans.conversions import conversion_advice
 from fedbus.tools.plans.values import code_text
 
 _SHOWN_SITES = 20
@@ -174,7 +174,8 @@ class _ComparedColumn:
                 self._as("units_not_shown")(f"the sums of {name} include its missing codes, so no units are compared")
             return
         self._compare_constants()
-        self._compare_units(may_name_sites=has_outlines)
+        if self._may_have_unit():
+            self._compare_units(may_name_sites=has_outlines)
         if shown_codes(self._by_site) and "codes" not in self._column.accept:
             self._as("far_codes")("")
 
@@ -200,8 +201,7 @@ class _ComparedColumn:
         without_other_units(self._name, self.shown, details.append, has_advice=False)
         odd = {site: self.shown[site] for site in in_other_units(self.shown)}
         usual = {site: summary for site, summary in self.shown.items() if site not in odd}
-        line = conversion_line(self._name, odd, usual) if odd and may_name_sites else ""
-        in_plan = line and f"check the factor in this line, and add it under [variables]: {line}"
+        in_plan = conversion_advice(self._name, odd, usual) if odd and may_name_sites else ""
         self._found += (
             ColumnDoubt("units", self._name, detail, in_plan=in_plan, is_weak=not odd) for detail in details
         )

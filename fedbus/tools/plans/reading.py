@@ -40,7 +40,10 @@ _ANALYSES: dict[str, tuple[type[AnalysisSection], Callable[[EntryReader, Any], I
     "validations": (ValidationSection, EntryReader.validation),
 }
 _BLANKS_AROUND_KEY = re.compile(r"^[\w \t\xa0.=-]+", re.MULTILINE)
-_TOML_HINT = """put texts, and keys with signs or accents, into straight quotes, as in where = 'arm == "B"'"""
+_TOML_HINT = (
+    """put texts, and keys with signs or accents, into straight quotes, as in where = 'arm == "B"'; """
+    "give each variable only one line, with all its keys"
+)
 
 
 class CheckedPlan(NamedTuple):

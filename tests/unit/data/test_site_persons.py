@@ -82,6 +82,7 @@ NOBODY = {
     "codes of school subjects": {"subject": PATIENT, **OF_MANY},
     "residents who operate": {"resident_id": PATIENT, **OF_MANY},
     "wards": {"ward_id": ROW % 5, "site_id": ROW % 3},
+    "a few short ids, and amounts": {"cid": ROW % 5, "paid": ROW // 8, "sheep": ROW % 25},
     "a removed id": {"patient_id": "redacted"},
     "who has entered the rows": {"user_id": ROW % 3, **OF_MANY},
     "pooled studies": {"study_id": ROW % 3, "age": OF_MANY["age"]},
@@ -133,6 +134,12 @@ def test_the_column_of_persons_is_withheld(header: str) -> None:
 @pytest.mark.parametrize("case", NOBODY)
 def test_each_row_is_a_person_in_an_ordinary_table(case: str) -> None:
     assert persons_in(VISITS.assign(**NOBODY[case])) is EACH_ROW
+
+
+@pytest.mark.parametrize("header", ["RID", "eid", "R_ID", "Chick"])
+def test_many_recurring_numbers_under_a_vague_header_are_persons(header: str) -> None:
+    assert persons_in(VISITS.assign(**{header: 1 + ROW // 8})).total(200) == 25
+    assert persons_in(VISITS.assign(**{header: 1 + ROW // 8}, **OF_MANY)) is EACH_ROW
 
 
 def test_a_single_patient_is_found() -> None:
