@@ -118,7 +118,7 @@ PROBLEMS: dict[Problem, str] = {
     "no_evaluate": "its code has no function evaluate",
     # These concern a fit. An event is the observed outcome in a survival model. A site's rules are its limits on what
     # the sums may reveal, such as --min-count, the fewest rows that a figure may describe.
-    "inexact": "it waits for its operator, because of small cells or cells that do not fit",
+    "inexact": "it has small cells for its operator to approve, or doubtful values for the analyst to settle",
     # Only sites of the commit 9026a199 send the next three.
     "one_class": "all its rows have the same class",
     "no_events": "none of its rows has an event",

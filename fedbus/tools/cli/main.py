@@ -131,7 +131,7 @@ This saves about a second."""
 
 _TyperError: type[Exception] = next(base for base in typer.BadParameter.__mro__ if base.__base__ is Exception)
 """The base of typer's errors. Older versions of typer take it from click, and do not export it."""
-_WITH_LINES = ("own_code", "site_problem", "plan_invalid")
+_WITH_LINES = ("own_code", "site_problem", "plan_invalid", "data_mismatch")
 """Codes of the errors that can quote a traceback of the user's code or list mistakes, and so keep their line breaks."""
 
 

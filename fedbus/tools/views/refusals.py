@@ -147,6 +147,11 @@ def _ways_on(
             f"for invalid values, {steps.replace}. Or list a missing class in the schema. Or add "
             '"misfits": "missing" to the column there, which leaves these rows out and can bias the estimates'
         )
+    if "rare_class" in kinds:
+        yield (
+            'check first that the label\'s "classes" in the schema has every class. A summary names no rare one, so '
+            "ask these sites, or write the schema again with --classes"
+        )
     if kinds - {"misfits"}:
         yield f"to approve the small cells for this study, {steps.approve.format_map(values)}"
         if config.users >= FEWEST_MASKED_SITES and kinds.isdisjoint(BEYOND_TOTAL):

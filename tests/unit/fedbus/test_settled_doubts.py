@@ -13,6 +13,7 @@ import statsmodels.formula.api as smf
 
 import fedbus
 from fedbus.bus.errors import FedbusError
+from fedbus.tools.cli.main import _print_error
 from tests.unit.tools.sites.test_exact_fits import agreed, edit, fit, refusal, sites
 from tests.unit.tools.sites.test_fits import own_folder as own_folder
 
@@ -110,6 +111,42 @@ def test_another_unit_stops_a_plan_until_either_line_is_pasted():
     assert "site()" not in refused_plan(masked=True)
     edit("pressure", **json.loads(f"{{{SCHEMA_LINE.findall(refusal())[0]}}}"))
     assert fit().table("coefficients").odds_ratio.iloc[-1] == pytest.approx(odds_ratio(in_kilopascal, " + C(site)"))
+
+
+@pytest.mark.parametrize(("factor", "count"), [(1 / 1.611, 600), (88.4, 16)], ids=["small factor", "small site"])
+def test_a_small_factor_or_a_small_site_stops_a_plan_too(factor, count):
+    tables = [patients(0), patients(1), patients(2)[:count]]
+    agreed([*tables[:2], tables[2].assign(pressure=(tables[2].pressure * factor).round(4))])
+    message = refused_plan(approve_small_cells=True)
+
+    assert ("which may also be 100," in message) == (factor == 88.4)
+    converted, _ = PLAN_LINE.findall(message)
+    assert planned(converted, approve_small_cells=True) == pytest.approx(odds_ratio(tables), rel=1e-5)
+
+
+def test_a_command_prints_the_refusal_of_a_linear_model_in_lines(capsys):
+    agreed([patients(0), patients(1), patients(2).assign(pressure=lambda rows: rows.pressure * 10)])
+    with pytest.raises(FedbusError) as refused:
+        fit()
+    _print_error(refused.value)
+    assert "alike:\n  - pressure has the mean" in capsys.readouterr().err
+
+
+def test_a_code_and_another_unit_are_settled_in_one_line():
+    tables = [patients(site) for site in range(3)]
+    agreed([*map(with_code, [*tables[:2], tables[2].assign(pressure=tables[2].pressure * 10)])])
+    (key,) = re.findall("value = '.*?'", refused_plan("pressure = { missing = [999] }"))
+    key = key.replace("SITE", "site2").replace("COLUMN", "pressure").replace("FACTOR", "0.1")
+    line = f"pressure = {{ missing = [999], {key} }}"
+    assert planned(line) == pytest.approx(odds_ratio([rows[36:] for rows in tables]))
+
+
+def test_a_grade_has_no_unit():
+    shares = [(0.8, 0.1, 0.05, 0.05), (0.6, 0.2, 0.1, 0.1), (0.05, 0.15, 0.4, 0.4)]
+    grades = [np.random.default_rng(0).choice(4, 600, p=of_site) for of_site in shares]
+    agreed([patients(site).assign(pressure=grades[site]) for site in range(3)])
+    Path("plan.toml").write_text(MODEL)
+    assert "units" not in str(fedbus.simulate(sites=sites(), plan="plan.toml").report().warnings)
 
 
 def test_a_site_that_has_not_measured_a_column_stops_a_plan():

@@ -142,7 +142,8 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
     if (joined === null) return `${user} has not joined`;
     if (joined.problem === 'undecided') return [];
     if (joined.problem === 'declined') return `${user} has refused the study`;
-    if (joined.problem === 'inexact') return `${user} waits for its operator`;
+    if (joined.problem === 'inexact' && view.has.study) return `${user} waits for its operator`;
+    if (joined.problem === 'inexact') return `${user} has small cells or doubtful values`;
     return problemOf(joined) === '' ? [] : `${user} has a problem`;
   });
 }

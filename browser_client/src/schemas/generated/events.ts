@@ -63,7 +63,7 @@ export const PROBLEMS = {
   kept: 'it keeps its scores to itself',
   too_few: 'it has too few held-out examples to share scores, or its own code reports too few',
   no_evaluate: 'its code has no function evaluate',
-  inexact: 'it waits for its operator, because of small cells or cells that do not fit',
+  inexact: 'it has small cells for its operator to approve, or doubtful values for the analyst to settle',
   one_class: 'all its rows have the same class',
   no_events: 'none of its rows has an event',
   negative_time: 'it has a negative time',

@@ -94,7 +94,7 @@ def methods_of(study: StudyResult) -> list[str]:
 def _blocks(study: StudyResult) -> Iterator[Block]:
     yield from description_blocks(study)
     for model in finished(study, ModelEntry, ModelResult):
-        yield model_table(*model, study.minimum)
+        yield model_table(*model, study)
     yield from exposure_figures(study)
     yield from site_figures(study)
     yield from validation_blocks(study)

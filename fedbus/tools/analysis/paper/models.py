@@ -6,8 +6,10 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from fedbus.data.wording import number_of
+from fedbus.statistics.fits.site_notes import NOT_ADJUSTED
 from fedbus.statistics.studies.models.design import term_name
 from fedbus.statistics.studies.plan import CalibrationEntry, ModelEntry, PlanVariable, Regression, ValidationEntry
+from fedbus.statistics.studies.results import StudyResult
 from fedbus.statistics.studies.results.inference import Estimate, Significance
 from fedbus.statistics.studies.results.models import Coefficient, ModelResult, ShownCount
 from fedbus.tools.analysis.estimate_text import (
@@ -43,9 +45,13 @@ def outcome_title(entry: ModelEntry | ValidationEntry | CalibrationEntry, method
     return f"{outcome_text(entry.regression)}: {method} ({name})"
 
 
-def model_title(entry: ModelEntry) -> str:
-    """Return a title such as "Death: logistic regression (model adjusted)"."""
-    return outcome_title(entry, f"{_FAMILIES[entry.regression.family]} regression")
+def model_title(entry: ModelEntry, study: StudyResult) -> str:
+    """Return a title such as "Death: logistic regression (model main), not adjusted for the site"."""
+    regression = entry.regression
+    title = outcome_title(entry, f"{_FAMILIES[regression.family]} regression")
+    # Cox's model has a baseline hazard for each site anyway.
+    is_adjusted = regression.has_site_intercepts or regression.family == "cox"
+    return title if is_adjusted or len(study.plan.sites) == 1 else f"{title}, {NOT_ADJUSTED}"
 
 
 def measure_of(ratio: str) -> str:
@@ -118,8 +124,9 @@ def _count_text(count: ShownCount, minimum: int) -> str:
     return f"{count.value:,}"
 
 
-def model_table(entry: ModelEntry, result: ModelResult, minimum: int) -> Table:
+def model_table(entry: ModelEntry, result: ModelResult, study: StudyResult) -> Table:
     """Return the estimates, the tests of whole terms, and those of proportional hazards."""
+    minimum = study.minimum
     labels = {"site": "Site", "GLOBAL": "All terms"}
     labels |= {coefficient.term: coefficient.label for coefficient in result.coefficients}
     of_terms = [_test_row(test, labels, capital(test.name)) for test in result.term_tests]
@@ -134,7 +141,7 @@ def model_table(entry: ModelEntry, result: ModelResult, minimum: int) -> Table:
         entry.regression.text, subgroup_text(entry), size_text(result.rows, result.events, result.incomplete)
     )
     notes = sentences(*_about_fit(entry.regression, result), *_on_counts(result, minimum), *result.notes)
-    return Table(model_title(entry), lead, grids, notes)
+    return Table(model_title(entry, study), lead, grids, notes)
 
 
 def _estimates(regression: Regression, result: ModelResult, minimum: int) -> Grid:

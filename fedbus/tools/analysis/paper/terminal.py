@@ -39,7 +39,8 @@ def study_summary(study: StudyResult) -> Iterator[str | Table]:
     study = with_readable_names(study)
     for entry, result in finished(study, ModelEntry, ModelResult):
         yield ""
-        yield one_line(sentences(model_title(entry), size_text(result.rows, result.events), subgroup_text(entry)))
+        title = model_title(entry, study)
+        yield one_line(sentences(title, size_text(result.rows, result.events), subgroup_text(entry)))
         yield _effects(entry, result)
         yield from map(one_line, _level_lines(entry, result, study.minimum))
         yield from map(one_line, result.notes)

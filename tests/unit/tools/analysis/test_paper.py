@@ -27,7 +27,7 @@ def text_of(file):
 
 def test_blocks_are_numbered_in_the_order_of_a_paper():
     beginnings = ["Figure 1. Selection", "Table 1. Characteristics", "Figure 2. Survival", "Table 2. died"]
-    assert PAPER.blocks[3].title.endswith("died: logistic regression (model adjusted)")
+    assert PAPER.blocks[3].title.endswith("died: logistic regression (model adjusted), not adjusted for the site")
     for block, beginning in zip(PAPER.blocks, beginnings, strict=False):
         assert block.title.startswith(beginning)
     assert re.search("Rows repeat.*models.rare: hospital-3.*Methods.*Figure 1.*missing if 999", PAPER.page())

@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock
 import httpx2
 import pytest
 
+import fedbus
 from fedbus.agents.core.client_protocol.absence import Attendance
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
@@ -26,7 +27,7 @@ from fedbus.tools.sites.opening import check_noise, open_learner
 from fedbus.tools.sites.study_book import StudyBook
 from fedbus.tools.sites.study_request import SiteTerms, run_request
 from tests.support.builders import ANY_REF
-from tests.unit.tools.sites.test_site_data import agree, code_run, own_folder, patients, site
+from tests.unit.tools.sites.test_site_data import SCHEMA, agree, code_run, own_folder, patients, site
 
 __all__ = ["own_folder"]
 BOOK = StudyBook(Path())
@@ -201,7 +202,15 @@ def test_a_site_with_a_budget_refuses_class_sums(run: SiteRun) -> None:
             step(setup, with_sums)
 
 
-def test_a_request_without_a_schema_says_that_the_code_chooses_the_data(run: SiteRun) -> None:
+@pytest.mark.quick
+def test_a_request_says_what_depends_on_the_kind_of_run(run: SiteRun) -> None:
     dataset = run.dataset.model_copy(update={"table": None, "examples": None})
     request = run_request(TERMS, replace(run, dataset=dataset), "first")
     assert "label and columns: the site's own code chooses them" in request.lines
+
+    agree(site("lyon", patients().assign(ill=[0, 1] * 100)))
+    fit = fedbus.simulate(sites={"lyon": "lyon.csv"}, like=SCHEMA, model="linear", approve_small_cells=True)
+    of_network = run.started.model_copy(update={"untrained": True})
+    starts = (of_network, fit.recording.view.started)
+    screens = [run_request(TERMS, replace(run, started=started), "first").lines for started in starts]
+    assert ["which of the model's classes it trains on" in " ".join(lines) for lines in screens] == [True, False]

@@ -68,6 +68,7 @@ def test_small_cells_stop_the_fit_and_both_ways_on_give_the_pooled_odds_ratio(la
 
     message = refusal()
     assert f"- {cause} at site1, site2, site3\n" in message
+    assert ("has every class" in message) == ("has a class" in cause)
     assert re.search("(?s)approve_small_cells=True.*masked=True, share_min_count=10.*only the sites site0", message)
     for way in (APPROVED, SHARED):
         run = fit(**way)

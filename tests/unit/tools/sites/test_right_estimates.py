@@ -15,6 +15,8 @@ from fedbus.statistics.fits.linear import LinearFit
 from fedbus.statistics.fits.local import derivatives_at, without_held_out
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.row_terms import class_intercepts, logistic_terms
+from fedbus.tools.analysis.paper.document import Paper
+from fedbus.tools.analysis.paper.terminal import study_summary
 from tests.unit.tools.sites.test_exact_fits import agreed, fit, sites
 from tests.unit.tools.sites.test_fits import exported, predicted, predictor_in
 from tests.unit.tools.sites.test_fits import own_folder as own_folder
@@ -93,6 +95,19 @@ def test_with_masks_the_title_says_that_the_site_is_ignored():
     assert title_of(run).endswith(UNADJUSTED)
 
 
+def test_the_title_of_a_planned_model_says_if_it_ignores_the_site():
+    agreed(confounded(), "died")
+    formulas = {"plain": "died ~ drug", "adjusted": "died ~ drug + site"}
+    models = (f'[models.{name}]\nformula = "{formula}"\nfamily = "binomial"\n' for name, formula in formulas.items())
+    Path("plan.toml").write_text("".join(models))
+    study = fedbus.simulate(sites=sites(), plan="plan.toml", approve_small_cells=True).recording.view.study_result
+
+    in_terminal = " ".join(line for line in study_summary(study) if isinstance(line, str))
+    for text in (in_terminal, Paper(study, "trial").page()):
+        assert f"(model plain), {UNADJUSTED}" in text
+        assert f"(model adjusted), {UNADJUSTED}" not in text
+
+
 def test_a_site_without_events_and_a_column_of_the_site_stop_nothing(capsys, monkeypatch):
     tables = confounded()
     with_idle_site = [*tables, tables[0].assign(died=0)]
@@ -151,6 +166,14 @@ def test_least_squares_clusters_its_errors_even_if_one_site_has_no_repeats(maske
         assert found.standard_error[name] == pytest.approx(expected.bse[name], rel=1e-5)
         assert found.p_value[name] == pytest.approx(expected.pvalues[name], rel=1e-3)
     assert found.standard_error["drug"] > 2 * model.fit().bse["drug"]
+
+
+def test_a_result_says_that_a_site_without_ids_is_outside_the_clusters():
+    agreed([visits(0), visits(1), visits(2).drop(columns="patient_id")], "y")
+    Path("plan.toml").write_text('[models.main]\nformula = "y ~ drug + site"\n')
+    (planned,) = fedbus.simulate(sites=sites(), plan="plan.toml").recording.view.study_result.results
+    for result in (planned, fit().recording.view.fit_result):
+        assert "At 1 of 3 sites, each row counts as a person" in " ".join(result.notes)
 
 
 def test_logistic_and_cox_models_and_plans_cluster_their_errors():
