@@ -2,12 +2,9 @@
 
 import asyncio
 
-import pandas as pd
 import pytest
 
-import fedbus
 from fedbus.agents.core.schemas.events import UserJoined
-from fedbus.agents.runtime.connection import read_connection
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation
 from tests.support.planned_trial import SITES, VARIABLES, trial_rows, write_trial
@@ -19,7 +16,7 @@ CODES = "different codes for 'ill'"
 NOT_COMPARED = "no usable summary came from oslo"
 
 
-async def test_each_run_has_the_warnings_of_its_own_sites(shell: Shell, monkeypatch) -> None:
+async def test_each_run_has_the_doubts_of_its_own_sites(shell: Shell) -> None:
     federation = await Federation.of(shell, *SITES)
     write_trial(shell.folder, PLAN)
     trial_rows("bern").eval("rare = 1 - rare").to_csv(shell.folder / "lyon.csv", index=False)
@@ -30,13 +27,15 @@ async def test_each_run_has_the_warnings_of_its_own_sites(shell: Shell, monkeypa
     token = (await shell.run("token", "create", "--role", "research", "--name", "ada")).split()[0]
     start = ("run", "start", "--gateway", federation.url, "--token", token, "--start-round", "--name")
 
-    await shell.run(*start, "first", "--sites", "bern,lyon", "--plan", "plan.toml")
+    first = (*start, "first", "--sites", "bern,lyon", "--plan", "plan.toml")
+    assert 'rare = { accept = ["differences"] }' in await shell.run(*first, code=1, COLUMNS="400")
+    accepted = PLAN.replace('rare = { type = "number"', 'rare = { type = "number", accept = ["differences"]')
+    (shell.folder / "plan.toml").write_text(accepted)
+    await shell.run(*first)
     watched = await shell.run("watch", "first", COLUMNS="400")
-    assert watched.count(REVERSED) == 1
+    assert REVERSED not in watched
     assert "not compared" not in watched
     await bern.says("first/report")
-    (at_site,) = shell.folder.glob("bern/**/first/report/coefficients.csv")
-    assert pd.read_csv(at_site).notes.str.contains(REVERSED).all()
 
     await shell.run(*start, "second", "--from", "first", "--sites", "bern,oslo")
     await federation.until("second", UserJoined, user="oslo", problem="undecided")
@@ -50,10 +49,6 @@ async def test_each_run_has_the_warnings_of_its_own_sites(shell: Shell, monkeypa
     await shell.run(*start, "alone", "--from", "single", "--sites", "bern")
     assert REVERSED not in await shell.run("watch", "alone", COLUMNS="400")
 
-    monkeypatch.chdir(shell.folder)
-    for name, value in read_connection().env("operator").items():
-        monkeypatch.setenv(name, value)
-    async with fedbus.connect() as bus:
-        codes, not_compared = (await bus.get_run("second")).table("coefficients").attrs["notes"]
-    assert CODES in codes
-    assert NOT_COMPARED in not_compared
+    watched = await shell.run("watch", "second", code=1, COLUMNS="400")
+    assert CODES in watched
+    assert NOT_COMPARED in watched

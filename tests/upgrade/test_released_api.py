@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -19,6 +20,8 @@ WITH_PUBLIC_API = COMMITS[1:]
 """The first release had no package ``fedbus``."""
 RENAMED = {"fedbus.Fedbus has not page as its argument 3"}
 """Findings that break no call: the parameter has kept its position and meaning, and its old name is still a keyword."""
+REMOVED = re.compile(r"[ .](gaps|distinct)\b")
+"""Finds the options that a default has replaced. The changelog has their upgrade steps."""
 
 
 @pytest.mark.parametrize("commit", WITH_PUBLIC_API)
@@ -33,7 +36,8 @@ def test_each_call_of_a_released_api_still_binds(commit: str, built_once: BuiltO
     today = public_api.public_api()
 
     assert "fedbus.Run.cancel" in before
-    assert [fault for fault in api_faults(before, today) if fault not in RENAMED] == []
+    faults = [fault for fault in api_faults(before, today) if fault not in RENAMED]
+    assert [fault for fault in faults if not REMOVED.search(fault)] == []
 
 
 @pytest.mark.parametrize(
