@@ -64,19 +64,13 @@ def clear_codes_among(numbers: Numbers) -> tuple[float, ...]:
         return ()
     values, counts = np.unique(filled, return_counts=True)
     codes = [*filter(_is_customary, outer_codes(values, counts, len(filled), set()))]
-    # -1 often means "never" just below counts or durations, but not far below a measurement.
-    if -1 in codes and not _lies_apart(-1, values[~np.isin(values, codes)]):
-        codes.remove(-1)
     other_rows = counts[~np.isin(values, codes)].sum()
     return tuple(float(code_text(code)) for code in sorted(codes)) if other_rows > _MAX_SHARE * len(sample) else ()
 
 
 def _is_customary(value: float) -> bool:
-    return is_usual_code(value) or value in (-1, -7, -8, -9)
-
-
-def _lies_apart(code: float, others: Numbers) -> bool:
-    return len(others) >= _MANY_VALUES and bool(others[0] - code > np.ptp(others) / _USUAL_CODE_PARTS)
+    # -1 often means "never".
+    return is_usual_code(value) or value in (-7, -8, -9)
 
 
 def codes_among_labels(labels: Collection[str | None]) -> set[str]:

@@ -80,19 +80,16 @@ def test_copies_with_other_dates_are_on_one_side_unless_their_labels_change(divi
     assert len(training.drop_duplicates([*"abcd"])) == 80
 
 
-def test_codes_are_neither_classes_nor_measurements_and_a_lettered_stage_is_a_category(tmp_path):
+def test_a_code_is_no_class_and_a_lettered_stage_is_a_category(tmp_path):
     number = np.arange(200)
     rows = patients(200).assign(
         label=np.where(number < 10, -99, number % 2),
-        weight=np.where(number % 10, 50 + number % 61, -1),
-        days=np.where(number % 3, 2 + number % 61, -1),
         stage=np.where(number % 20 == 1, "2a", (1 + number % 4).astype(str)),
     )
     rows.to_csv(tmp_path / "rows.csv", index=False)
     table = prepare_data(Preparation(tmp_path / "rows.csv", tmp_path / "out")).manifests[0].table
-    *_, weight, days, stage = table.columns
     assert table.label.classes == ("0", "1")
-    assert (weight.gap_codes, days.gap_codes, stage.categories) == ((-1,), (), ("1", "2", "2a", "3", "4"))
+    assert table.columns[-1].categories == ("1", "2", "2a", "3", "4")
 
 
 def test_rows_that_are_equal_by_chance_are_divided(divide):
