@@ -39,7 +39,7 @@ from fedbus.data.tables.content import Contents
 from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import OTHER_DATA, Note
+from fedbus.data.wording import OTHER_DATA, Note, number_of
 
 _SOURCES_TEXT = "a folder of images, a table (CSV, Excel, JSON, NPZ …), a text file, or a folder of tables or texts"
 _TABLE_OPTIONS = (
@@ -193,7 +193,7 @@ def _part_for_use(
     origin = Origin(Contents(table, notation), rows=np.arange(len(table)), label=use.label or "", subject=use.column)
     labels = labels_of(table, use.label, options, note=note)
     if use.label is not None and is_first:
-        note(f"the label is {use.label}, with {len({*labels} - {None})} classes")
+        note(f"the label is {use.label}, with {number_of(len({*labels} - {None}), 'classes')}")
     classes = table.classes.get(use.label or "")
     match use.kind:
         case "classified":

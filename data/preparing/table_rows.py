@@ -420,7 +420,7 @@ def _note_columns(schema: TableSchema, note: Note) -> None:
             "levels; --predict classes makes each number a class"
         )
     else:
-        note(f"the label is {label.name}, with {len(label.classes)} classes")
+        note(f"the label is {label.name}, with {number_of(len(label.classes), 'classes')}")
     unexpected = [column for column in schema.left_out if column.reason not in (NOT_CHOSEN, NOT_WANTED)]
     if unexpected:
         left_out = [f"{column.name} ({column.reason})" for column in unexpected]

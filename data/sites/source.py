@@ -203,6 +203,9 @@ class Division:
         # Stored splits stay, and `fedbus data prepare` has chosen the test set of prepared examples.
         if not self.split.by_person or not isinstance(held_out, Table | list):
             return parts, persons
+        if type(held_out) is not type(self.source.data):
+            # The encoder refuses these.
+            return parts, persons
         rows = np.flatnonzero(~self._are_trained()[len(self.keys) :])
         if len(rows) == len(held_out):
             return parts, persons
@@ -220,7 +223,7 @@ class Division:
         source = self.source.unmapped or self.source
 
         def equal_in(columns: tuple[str, ...]) -> Groups:
-            parts = filter(None, (source.data, source.held_out))
+            parts = [part for part in (source.data, source.held_out) if part is not None]
             return groups_of_numbers(np.concatenate([source.keys_of(part, Split(columns=columns)) for part in parts]))
 
         trained = slice(len(self.keys))

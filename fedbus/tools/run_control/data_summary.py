@@ -214,7 +214,9 @@ def _summarise_column(column: Column) -> ColumnSummary:
     match column:
         case NumberColumn(name=name, low=low, high=high, width=width):
             several = f"{width} numbers, " if width > 1 else ""
-            return ColumnSummary(name=name, type="number", content=f"{several}{low:,.6g} to {high:,.6g}")
+            # Four digits may be a year.
+            style = ",.6g" if max(-low, high) >= 10_000 else ".6g"
+            return ColumnSummary(name=name, type="number", content=f"{several}{low:{style}} to {high:{style}}")
         case YesNoColumn(name=name):
             return ColumnSummary(name=name, type="yes or no", content="")
         case DateColumn(name=name, first=first):

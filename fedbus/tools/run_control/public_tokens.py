@@ -45,7 +45,7 @@ async def check_new_token(bus: Bus, record: TokenRecord) -> None:
     if isinstance(started, RunStarted) and (defence := await missing_defence(bus, started)):
         raise UndefendedRunError(
             f"one visitor of {origin} could ruin the model of {started.run}",
-            hint=f"start a run {defence}, or try this one on a page at http://localhost:8000",
+            hint=f"under a new name, start a run {defence}; or try this one on a page at http://localhost:8000",
         )
 
 

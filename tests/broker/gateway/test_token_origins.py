@@ -75,6 +75,7 @@ async def test_the_command_takes_addresses_of_pages_and_prints_their_code(nats: 
     assert "--origin needs --run" in await create("--origin", SHOP)
     said = await create("--run=shop", f"--origin={SHOP}/help?a=1", "--origin=Shop.example", "--origin=localhost:5173")
     assert 'owner="shop.example" policy=""></fedbus-client>' in said
+    assert "HTTPS address" in said
     (record,) = await bus.tokens.all()
     assert record.origins == (SHOP, "http://localhost:5173")
 

@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.gateway.origins import page_origin
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.network import is_loopback
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import MAX_ORIGINS, ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token
 from fedbus.tools.analysis.terminal_tables import plain_table
@@ -278,8 +279,10 @@ def _how_to_use(token: str, record: TokenRecord, visible: str) -> list[str]:
     if record.origins:
         where = f"in a page of {' or '.join(record.origins)}"
         owner = urlsplit(record.origins[0]).hostname or ""
+        if is_loopback(urlsplit(gateway).hostname or "") and not is_loopback(owner):
+            where += f", with the gateway's public HTTPS address in place of {gateway}"
     else:
-        where = "in a web page, if you add --origin with its address or list it in FEDBUS_GATEWAY_ORIGINS"
+        where = "in a web page, if you add --origin with its address"
         owner = ""
     return [
         f"link: {gateway}/#/train?token={token}",
