@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache, partial
+from importlib.metadata import distribution
 from pathlib import Path
 from uuid import uuid4
 
@@ -108,10 +109,23 @@ def source_of(commit: str, folder: Path) -> Path:
     page.write_text("<!doctype html><title>an earlier page</title>")
     # Releases read HEIC photos with pi-heif. Today's packages have pillow-heif, with the same functions.
     (folder / "pi_heif.py").write_text("from pillow_heif import register_heif_opener\n")
+    if commit == "9026a199":
+        _require_pi_heif(folder)
     if commit in EARLY:
         # Most users have no torch. These commits would import it in each process, which takes seconds.
         (folder / "torch.py").write_text("raise ModuleNotFoundError('No module named torch', name='torch')\n")
     return folder
+
+
+def _require_pi_heif(folder: Path) -> None:
+    """Write today's metadata with that package, from which ``site invite`` packs its wheel."""
+    today = distribution("fedbus")
+    (info := folder / "fedbus.dist-info").mkdir()
+    metadata = today.metadata
+    lines = [f"{name}: {metadata[name]}" for name in ("Metadata-Version", "Name", "Version")]
+    lines += [f"Requires-Dist: {requirement}" for requirement in (*today.requires, "pi-heif")]
+    (info / "METADATA").write_text("\n".join(lines))
+    (info / "entry_points.txt").write_text(today.read_text("entry_points.txt"))
 
 
 @cache

@@ -74,7 +74,8 @@ async def test_a_store_with_unfinished_runs_and_a_site_moves_despite_kills(
     with_table = await old.start(shell, "site", "join", url, "--token", bern, "--data", "lyon.csv", "-o", "bern")
     await with_table.says("is connected")
     await with_table.stop()
-    site = await old.start(shell, "site", "join", url, "--token", lyon, "--data", "lyon.csv", "--code", "study.py")
+    join = ("site", "join", url, "--token", lyon, "--data", "lyon.csv", "--code", "study.py")
+    site = await old.start(shell, *join)
     await site.says("is connected")
     await old.run(shell, "run start --name study --sites lyon --code study.py --rounds 3 --start-round")
     await old.run(shell, OPEN_RUN)
@@ -85,7 +86,11 @@ async def test_a_store_with_unfinished_runs_and_a_site_moves_despite_kills(
         killed = await shell.start(*up, FEDBUS_CRASH_AT=point)
         assert await killed.ended(within_s=120) == -signal.SIGKILL, killed.said
     await (await shell.start(*up, "--clients", "native:1")).says("Start a run", within_s=120)
+    # The refusal reaches a site that has kept running.
+    assert await site.ended(within_s=60) == 1
+    assert "this site must upgrade fedbus" in site.said
     (shell.folder / "hold-lyon-2").unlink()
+    await shell.start(*join, "--no-ask")
     for run in ("study", "photos"):
         assert "completed" in await shell.run("watch", run)
         await shell.run("verify", run)

@@ -28,4 +28,4 @@ def test_the_index_has_the_order_of_the_navigation():
 
 def test_only_the_upgrade_steps_name_released_commits():
     naming = [page.name for page in PAGES if re.search("|".join(COMMITS), page.read_text())]
-    assert naming == ["upgrading.md"]
+    assert naming == ["CHANGELOG.md", "upgrading.md"]

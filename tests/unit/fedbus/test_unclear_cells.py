@@ -165,7 +165,9 @@ def test_labels_that_contradict_another_site_fail_a_linear_model(tmp_path):
 def test_a_plan_that_asks_for_a_dash_learns_why_no_summary_has_it(tmp_path):
     (tmp_path / "plan.toml").write_text("""where = 'x == "-"'\n[baseline]\ncolumns = ["y"]""")
     with pytest.raises(FedbusError, match="counts as a missing value, unless you list it"):
-        fedbus.simulate(sites=sites_with(tmp_path, np.array(["-", "+", "++"])[X]), plan=tmp_path / "plan.toml")
+        fedbus.simulate(sites=sites_with(tmp_path, np.array(["-", "left", "right"])[X]), plan=tmp_path / "plan.toml")
+    run = fedbus.simulate(sites=sites_with(tmp_path, np.array(["-", "+", "++"])[X]), plan=tmp_path / "plan.toml")
+    assert run.report().status == "completed"
 
 
 def test_a_range_of_over_100_years_settles_only_the_dates_that_fit_one_century(tmp_path):

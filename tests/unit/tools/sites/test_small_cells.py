@@ -57,8 +57,8 @@ CASES = {
     "19 rows at a site": ("cost", [USUAL[:19].assign(smoker="no", ward="east"), USUAL, USUAL], OWN),
     "an input that differs in 9 rows": ("cost", first(9, "dose", 70.5, 50.5), RULES),
     "an outcome that differs in 9 rows": ("cost", first(9, "cost", 700.5, 900.5), RULES),
-    "an input that dominates": ("cost", first(1, "dose", 99_999), RULES),
-    "an outcome that dominates": ("cost", first(1, "cost", 999_999), RULES),
+    "an input that dominates": ("cost", first(1, "dose", 87_654), RULES),
+    "an outcome that dominates": ("cost", first(1, "cost", 876_543), RULES),
 }
 """The label, the sites' tables, and the rules that must stop them."""
 
@@ -102,14 +102,14 @@ def test_all_rules_agree(case):
 
 @pytest.mark.parametrize("rule", ["fit", "plan"])
 def test_an_approval_lifts_the_rule_for_outliers(rule):
-    prepare("cost", first(1, "dose", 99_999))
-    assert "999" not in refusal_by(rule)
+    prepare("cost", first(1, "dose", 87_654))
+    assert "654" not in refusal_by(rule)
     assert not refusal_by(rule, **APPROVED)
 
 
 @pytest.mark.parametrize("rule", ["plan", "plan's total"])
 def test_an_outlier_stops_the_table_of_patients(rule):
-    prepare("cost", first(1, "dose", 99_999))
+    prepare("cost", first(1, "dose", 87_654))
     Path("plan.toml").write_text('[baseline]\ncolumns = ["dose"]\n')
     assert "'dose' has fewer than 10 numbers that are far beyond all others" in refusal_by(rule)
     assert not refusal_by("plan", **APPROVED)
@@ -118,7 +118,7 @@ def test_an_outlier_stops_the_table_of_patients(rule):
 @pytest.mark.parametrize("way", [{}, SHARED], ids=["own", "shared"])
 @pytest.mark.parametrize("column", ["dose", "cost"])
 def test_an_additive_model_caps_outliers_and_says_so(column, way):
-    prepare("cost", first(3, column, 999_999))
+    prepare("cost", first(3, column, 876_543 + ROW))
     result = fit("additive", **way).report().fit
 
     assert next(line.mean for line in result.description.lines if line.column == column) < USUAL[column].max()
@@ -143,7 +143,7 @@ def counts_in(run) -> list[int]:
 @pytest.mark.parametrize("label", ["ill", "cost"])
 def test_scores_have_small_cells_only_with_an_approval(label, way):
     agreed([cohort(seed, label) for seed in range(3)], label)
-    guarded, approved = fit(**way), fit(**APPROVED)
+    guarded, approved = fit(**way), fit(**APPROVED, masked=bool(way))
 
     assert min(counts_in(guarded), default=10) >= 10
     assert min(counts_in(approved)) == 1
