@@ -282,7 +282,7 @@ async def test_feeds(world: World) -> None:
     async def read(reader: httpx2.AsyncClient, number: int, run: str) -> None:
         holder = world.holders[number]
         got = seen[number, run] = set()
-        async with reader.stream("GET", f"/runs/{run}/events?revision=2", headers=holder.headers) as response:
+        async with reader.stream("GET", f"/runs/{run}/events", headers=holder.headers) as response:
             is_progress = False
             async for line in response.aiter_lines():
                 if line == "event: caught-up":

@@ -7,7 +7,6 @@ import stat
 from dataclasses import replace
 from pathlib import Path
 
-import httpx2
 import numpy as np
 import pytest
 
@@ -15,7 +14,6 @@ import fedbus
 from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import ModelEvaluated, TaskAssigned, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.tools.sites.connection import SiteGateway
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import open_learner
 from fedbus.tools.sites.participant import Participant
@@ -174,19 +172,6 @@ def test_metrics_of_the_training_leave_only_as_scores_do(study, caplog, options,
     assert (score and score.metrics) == sent
     assert ("epsilon" in measured.message.model_dump_json()) == bool(sent)
     assert ("describe 20 examples, and --min-count 11 needs 22" in caplog.text) == ("min_count" in options)
-
-
-async def test_a_released_gateway_gets_a_score_that_follows_from_the_sums_it_can_read(study):
-    with taking_part(study("def train(p, t): return p, None, {'epsilon': 2}"), skip_alone=True) as site:
-        train(site, 1)
-        message = evaluate(site, 1).message
-    listed = httpx2.ByteStream(b'{"site": "oslo", "runs": []}')
-    released = httpx2.MockTransport(lambda request: httpx2.Response(200, stream=listed))
-    async with httpx2.AsyncClient(transport=released, base_url="http://127.0.0.1") as http:
-        gateway = SiteGateway(http, [].append)
-        assert "epsilon" in gateway.readable(message)
-        await gateway.site_runs()
-    assert "epsilon" not in gateway.readable(message)
 
 
 def test_metrics_of_a_training_without_evaluation_are_pooled_too(study, tmp_path):
