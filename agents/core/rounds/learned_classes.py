@@ -47,6 +47,8 @@ class LearnedClasses:
 
     def __init__(self, started: RunStarted) -> None:
         self._started = started
+        self._at_sites = started.config.population.keeps_examples
+        """Visitors keep their examples too, but their runs are not judged."""
         self._labels: set[int | None] = set()
         """The labels in the tasks of simulated users, and the classes of sites."""
         self._lacks_labels = False
@@ -68,7 +70,7 @@ class LearnedClasses:
             if data.problem is None:
                 self._site_trains[data.user] = self._site_trains.get(data.user, False) or data.classes != ()
                 self._add(data.classes)
-        elif self._started.lacks_classes and not self._started.config.sites:
+        elif self._started.lacks_classes and not self._at_sites:
             if isinstance(data, ImagesLabelled):
                 self._has_examples = True
             elif isinstance(data, TaskAssigned) and self._has_examples:
@@ -112,7 +114,7 @@ class LearnedClasses:
         # Personal layers learn without changing the global model.
         if not started.untrained or started.config.training.personal:
             return False
-        if not (self._has_examples or started.config.sites):
+        if not (self._has_examples or self._at_sites):
             return False
         return newest.model.sha256 == started.base_model.sha256
 
@@ -135,12 +137,11 @@ class LearnedClasses:
 
     def _why_nothing(self, learned: Sequence[str]) -> str:
         """Return the reason of the failure. ``learned`` has the only class with examples, if there is one."""
-        at_sites = self._started.config.sites
         if learned:
-            cause = f"only {_names(learned)} has {'enough ' if at_sites else ''}training examples"
+            cause = f"only {_names(learned)} has {'enough ' if self._at_sites else ''}training examples"
         else:
             cause = "all updates were empty"
-        if at_sites:
+        if self._at_sites:
             advice = (
                 "a site trains only on classes that have --min-count training examples, so the sites must add "
                 "examples, or join with a lower --min-count"
@@ -152,7 +153,7 @@ class LearnedClasses:
         return f"the run has learned nothing, because {cause}; {advice}"
 
     def _what_is_left_out(self, names: Sequence[str]) -> str:
-        if self._started.config.sites:
+        if self._at_sites:
             return f"the model and its score leave out {_names(names)}, of which no site has --min-count examples"
         return f"the model leaves out {_names(names)}, of which no user had an example"
 
