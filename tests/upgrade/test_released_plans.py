@@ -41,7 +41,8 @@ async def test_a_plan_keeps_its_results_and_a_waiting_one_ends_with_the_same(
     await asyncio.gather(bern.stop(), lyon.stop())
 
     await upgrade_coordinator(federation)
-    bern, _ = await asyncio.gather(federation.join("bern"), federation.join("lyon"))
+    bern, lyon = await asyncio.gather(federation.join("bern"), federation.join("lyon"))
+    await lyon.says("waiting: gets no sums")
     await shell.run("site", "approve", "waiting", "--small-cells", "-o", "lyon")
     await bern.says("waiting/report")
 
