@@ -96,7 +96,7 @@ async def test_a_run_trains_on_prepared_data(fedbus_bus: fedbus.Fedbus, tmp_path
     assert await run.wait() == "completed"
     assert run.view.started is not None
     config = run.view.started.config
-    assert (config.users, config.images_per_user) == (2, 20)
+    assert (config.users, config.images_per_user) == (2, 50)
     with pytest.raises(TypeError, match="with single settings"):
         await fedbus_bus.start(tmp_path / "run.toml", data=data)
 
