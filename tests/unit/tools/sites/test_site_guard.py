@@ -93,7 +93,7 @@ def test_listed_ids_give_exact_rows_only_if_the_site_switches_its_guard_off() ->
     # A site that has no class with ten rows takes part, but its update is empty.
     learner, base, task = learner_of(replace(lyon, min_count=13), Path("own"), has_control=True)
     assert not learner.train(base, task).delta.any()
-    assert (learner.sizes, learner.evaluate(base, task)) == ((24, 24), "few_persons")
+    assert (learner.sizes, learner.evaluate(base, task)) == ((24, 0), "few_persons")
 
 
 SECRETS = patients().assign(
@@ -187,7 +187,8 @@ def test_no_input_singles_out_fewer_than_ten_rows(attack: str, monkeypatch: pyte
     lyon = whole(RARE.assign(ill2=with_rare([0, 1], 7)))
     assert rarest(replace(lyon, min_count=1)) <= 3
     if attack in ("gap", "gap code"):
-        assert np.abs([part.examples for part in read_examples(lyon, code_run())]).max() < 3
+        parts = [read_examples(lyon, code_run())[0], *read_examples(site("bern", RARE), code_run())]
+        assert max(np.abs(part.examples).max() for part in parts) < 3
     else:
         assert rarest(lyon) >= 10
 
