@@ -81,11 +81,11 @@ class ServerSettings:
         configs = [config for config in self.configs.values() if config is not COMPUTED]
         sent = {key: value for config in configs for key, value in config.items() if key != ROUND_KEY}
         everywhere = [*configs, self.run_config]
-        return {
-            key: value
-            for key, value in sent.items()
-            if isinstance(key, str) and is_plain(value) and all(each.get(key, value) == value for each in everywhere)
-        }
+
+        def is_constant(key: str, value: Any) -> bool:
+            return is_plain(value) and all(config.get(key, value) == value for config in everywhere)
+
+        return {key: value for key, value in sent.items() if isinstance(key, str) and is_constant(key, value)}
 
 
 def is_plain(value: Any) -> bool:

@@ -94,8 +94,11 @@ def _config_notices(params: Mapping[str, Any], function: str, sent: Any) -> Iter
     sends = f"the run sends only {ROUND_KEY} and its `params`, which are the same in each round and function"
     if sent is COMPUTED:
         yield f"The ServerApp computes a config for {function}, and {sends}."
-    elif others := [str(key) for key in sent if key != ROUND_KEY and key not in params]:
-        yield f"The ServerApp computes {', '.join(others)} for the config of {function}, and {sends}."
+        return
+    supplied = {ROUND_KEY, *params}
+    missing = [str(key) for key in sent if key not in supplied]
+    if missing:
+        yield f"The ServerApp computes {', '.join(missing)} for the config of {function}, and {sends}."
 
 
 def _param_notices(config: RunConfig, source: Source, server: ServerSettings, text: str) -> Iterator[str]:
