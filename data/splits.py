@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Groups, Related, sizes_of
+from fedbus.data.halves import with_even_halves
 from fedbus.data.owner_groups import TINY_CLASS_SIZE, Counts, Owner, choose_owners, counts_of, owners_of, total_of
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.tables.origin import Origin
@@ -134,7 +135,10 @@ class Splitter:
             held = choose_owners(counts_of(groups.tolist(), labels), self.share, self.seed)
             is_held_out[[int(first) for first in held]] = True
         training, held_out = _divided(order, is_held_out[groups].tolist())
-        return (training, held_out) if training and held_out else None
+        if not (training and held_out):
+            return None
+        kept = {*with_even_halves(held_out, groups, labels)}
+        return _divided(order, [index in kept for index in range(len(order))])
 
     def _hold_out_latest(
         self, order: list[int], users: Sequence[str | None], labels: Sequence[str | None], origin: Origin | None

@@ -191,8 +191,7 @@ def _find(origins: Sequence[Origin], options: SourceOptions, find_persons: FindP
         of_rows = groups_of(cell for table in tables for cell in table.texts(column, "--user"))
     starts = np.cumsum([0, *map(len, tables)])
     rows = np.concatenate([origin.rows + start for origin, start in zip(origins, starts, strict=False)])
-    groups = groups_of_numbers(of_rows[rows])
-    return (groups, column) if len(np.unique(groups)) >= MIN_USERS else None
+    return (groups_of_numbers(of_rows[rows]), column) if len(np.unique(of_rows)) >= MIN_USERS else None
 
 
 def _other_columns(origin: Origin) -> Table:

@@ -15,8 +15,17 @@ from itertools import compress
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.example_groups import Groups, are_equal_by_chance, groups_of_numbers, in_groups_of, sizes_of
+from fedbus.data.example_groups import (
+    Groups,
+    Related,
+    are_equal_by_chance,
+    groups_of_numbers,
+    groups_of_persons,
+    in_groups_of,
+    sizes_of,
+)
 from fedbus.data.formats.text_files import Texts
+from fedbus.data.person_counts import UNKNOWN, Persons
 from fedbus.data.preparing.options import HELD_OUT_SHARE
 from fedbus.data.preparing.text_windows import hold_out_ends
 from fedbus.data.sites.content_keys import Keys, text_keys
@@ -69,7 +78,7 @@ def side_keys(keys: Keys, by_chance: NDArray[np.bool], persons: Groups, ids: Cal
     return np.where(needs_id, of_persons[persons], sides)
 
 
-def keys_for_halves(keys: Keys) -> Keys:
+def _keys_for_halves(keys: Keys) -> Keys:
     """Return the keys for `halves_by_content`. If few examples make up much of the data, both halves get of each."""
     if not are_equal_by_chance(groups_of_numbers(keys)).any():
         return keys
@@ -133,6 +142,27 @@ def halves_by_content(keys: Keys, min_count: int) -> tuple[Rows, Rows]:
     cut = int(np.clip(np.count_nonzero(keys < _MIDDLE_KEY), fewest, len(keys) - fewest))
     order = np.argsort(keys, kind="stable")
     return np.sort(order[:cut]), np.sort(order[cut:])
+
+
+def halves_by_person(keys: Keys, persons: Persons, min_count: int) -> tuple[Rows, Rows]:
+    """Return `halves_by_content` that share no person and no copy. The minimum counts persons."""
+    keys = _keys_for_halves(keys)
+    if persons.indices is None:
+        groups = groups_of_numbers(keys)
+        is_counted = np.ones(len(keys), bool)
+    else:
+        groups = Related(groups_of_numbers(keys), groups_of_persons(persons.indices)).groups
+        is_counted = persons.indices != UNKNOWN
+    # A group's key is the sum of its distinct keys, so a further copy moves nothing.
+    first_rows, distinct_keys = np.unique(np.stack([groups.astype(np.uint64), keys]), axis=1)
+    of_groups = np.zeros(len(keys), np.uint64)
+    np.add.at(of_groups, first_rows.astype(np.int64), distinct_keys)
+    is_first = of_groups < _MIDDLE_KEY
+    counted = np.unique(groups[is_counted])
+    first, second = halves_by_content(of_groups[counted], min_count)
+    is_first[counted[first]] = True
+    is_first[counted[second]] = False
+    return np.flatnonzero(is_first[groups]), np.flatnonzero(~is_first[groups])
 
 
 def divide_texts(texts: Texts, split: Split) -> tuple[Texts, Texts]:

@@ -28,13 +28,15 @@ from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.earlier import EarlierDataset, read_earlier
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.preparing.related import without_related
+from fedbus.data.preparing.related import related_examples, without_related
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.sites.persons import find_persons
 from fedbus.data.splits import note_common_users
+from fedbus.data.tables.schema import ContinuousLabel
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, Progress, some_of
+from fedbus.tools.run_control.half_order import half_order
 from fedbus.tools.run_control.image_preparation import prepare_images
 from fedbus.tools.run_control.prepared_data import (
     PreparedData,
@@ -242,6 +244,9 @@ def _prepare_examples(
 
     if _may_be_related(parts, request, share):
         parts[1] = without_related(parts[0], parts[1], request, find_persons, note)
+    are_own_images = parts[0].form.name == "images" and share is not None
+    if len(parts) > 1 and (are_own_images or _are_rows_or_texts(parts[0])):
+        parts[1] = _in_halves(parts[1], parts[0], request)
     is_scaled = request.standardise
     if is_scaled is None:
         # Artifacts may have been built for values as they are, so a model's data are only scaled on request.
@@ -261,11 +266,25 @@ def _prepare_examples(
 
 def _may_be_related(parts: Sequence[Examples], request: Preparation, share: float | None) -> bool:
     """Return whether something else than the examples' persons and copies has chosen the held-out ones."""
-    form = parts[0].form
-    # Arrays of images are published test sets, which must stay whole. Windows of running text recur naturally.
-    if len(parts) == 1 or not (form.name == "vectors" or form.vocabulary):
+    if len(parts) == 1 or not _are_rows_or_texts(parts[0]):
         return False
     return share is None or request.latest is not None or any(entry.user for entry in parts[0].entries)
+
+
+def _are_rows_or_texts(examples: Examples) -> bool:
+    """Arrays of images are often published test sets, which must stay. Windows of running text recur naturally."""
+    return examples.form.name == "vectors" or bool(examples.form.vocabulary)
+
+
+def _in_halves(held_out: Examples, training: Examples, request: Preparation) -> Examples:
+    """Return the test examples in their `half_order`."""
+    schema = held_out.table
+    columns = schema.columns if schema else ()
+    related = related_examples(held_out.values, columns, held_out.origin, request, find_persons)
+    is_continuous = schema is not None and isinstance(schema.label, ContinuousLabel)
+    labels = [None if is_continuous else entry.label for entry in held_out.entries]
+    users = [entry.user for entry in held_out.entries]
+    return held_out.divided([half_order(related, users, labels, {entry.user for entry in training.entries})])[0]
 
 
 def _input_names(examples: Examples) -> str:

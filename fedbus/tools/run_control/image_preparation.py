@@ -29,6 +29,7 @@ from fedbus.data.sites.content_keys import image_keys
 from fedbus.data.sites.persons import find_persons
 from fedbus.data.splits import Splitter
 from fedbus.data.wording import Note, Progress, some_of
+from fedbus.tools.run_control.half_order import half_order
 from fedbus.tools.run_control.prepared_data import PreparedData, dataset_folders, dataset_name, remove_other_layout
 
 _CHECKED_SIDE = 32
@@ -80,6 +81,7 @@ def prepare_images(
         parts[1] = _without_copies(parts[1], copies)
         # The users' dataset is written first, and must not be replaced if the held-out one then fails.
         check_readable(parts[1], target)
+        parts[1] = _in_halves(parts[1], parts[0], request, target)
     return _write_images(parts, request, target, progress, copies)
 
 
@@ -126,6 +128,34 @@ def _with_classes_of(
 
 def _selected(sources: Sequence[ImageSource], indices: Iterable[int]) -> Sequence[ImageSource]:
     return [sources[index] for index in indices]
+
+
+def _in_halves(
+    held_out: Sequence[ImageSource], training: Sequence[ImageSource], request: Preparation, target: Target
+) -> Sequence[ImageSource]:
+    """Return the test images in their `half_order`. Unreadable ones come last, because they get no position."""
+
+    def ordered(sources: Sequence[ImageSource]) -> Sequence[ImageSource]:
+        related = related_images(sources, image_keys(sources), request, find_persons)
+        users = [source.user for source in sources]
+        labels = [source.label for source in sources]
+        return _selected(sources, half_order(related, users, labels, {source.user for source in training}))
+
+    # This spares unrelated images a second decoding.
+    if ordered(held_out) == [*held_out]:
+        return held_out
+    by_readability: dict[bool, list[ImageSource]] = {True: [], False: []}
+    for source in held_out:
+        by_readability[_is_readable(source, target)].append(source)
+    return [*ordered(by_readability[True]), *by_readability[False]]
+
+
+def _is_readable(source: ImageSource, target: Target) -> bool:
+    try:
+        check_readable([source], target)
+    except PreparationError:
+        return False
+    return True
 
 
 def _without_copies(held_out: Sequence[ImageSource], copies: Mapping[str, str]) -> Sequence[ImageSource]:

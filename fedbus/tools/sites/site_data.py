@@ -22,7 +22,7 @@ from fedbus.data.person_counts import Persons
 from fedbus.data.preparing.options import HELD_OUT_SHARE, SourceOptions
 from fedbus.data.sites.known_sides import on_known_sides
 from fedbus.data.sites.source import SiteSource
-from fedbus.data.sites.split import Rows, halves_by_content, keys_for_halves
+from fedbus.data.sites.split import Rows, halves_by_content, halves_by_person
 from fedbus.data.tables.content import Contents
 from fedbus.data.wording import Note, number_of
 from fedbus.tools.sites.data_files import OTHER_OPTION, opened_data
@@ -99,8 +99,13 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     elif division.split.by_position:
         # Earlier versions divided by position. A run that began with such a version keeps its halves.
         halves = halves_of(len(keys), fewest=2)
+    elif split.by_person:
+        halves = halves_by_person(keys, held_out_persons, setup.min_count)
     else:
-        halves = halves_by_content(keys_for_halves(keys) if split.by_person else keys, setup.min_count)
+        halves = halves_by_content(keys, setup.min_count)
+    if halves and not min(map(len, halves)):
+        # All examples are those of one person.
+        halves = None
     counts = None
     if training_persons.recur or held_out_persons.recur:
         counts = PersonCounts(

@@ -8,6 +8,7 @@ import pytest
 from PIL import Image
 
 import fedbus
+from fedbus.agents.core.learning.scores import halves_of
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Related, groups_of
 from fedbus.data.preparing.options import Preparation
@@ -47,6 +48,50 @@ def test_a_patient_is_on_one_side(divide):
     training, held_out = divide(visits())
     assert (training.patient_id.nunique(), held_out.patient_id.nunique()) == (64, 16)
     assert len(training) + len(held_out) == 960
+
+
+def shared_by_halves(values):
+    selection, report = ({*np.array(values)[half]} for half in halves_of(len(values)))
+    return selection & report
+
+
+@pytest.mark.parametrize("user", [None, "patient_id"])
+def test_the_halves_of_the_test_set_share_no_patient_and_have_both_classes(divide, user):
+    _, held_out = divide(visits(), user=user)
+    assert not shared_by_halves(held_out.patient_id)
+    assert shared_by_halves(held_out.label) == {0, 1}
+
+
+@pytest.mark.parametrize("rows", [visits()[:900], visits().sample(500, random_state=0)], ids=["odd", "uneven"])
+def test_a_fraction_holds_out_patients_who_can_be_halved(divide, rows):
+    training, held_out = divide(rows)
+    assert not shared_by_halves(held_out.patient_id)
+    assert len(training) + len(held_out) == len(rows)
+    assert len(held_out) == pytest.approx(len(rows) / 5, rel=0.15)
+
+
+@pytest.mark.parametrize(("count", "shared"), [(16, 0), (15, 1)])
+def test_the_halves_of_a_second_table_share_a_patient_only_if_the_numbers_force_it(divide, count, shared):
+    _, held_out = divide(visits()[192:], visits()[: 12 * count])
+    assert len(held_out) == 12 * count
+    assert len(shared_by_halves(held_out.patient_id)) == shared
+
+
+def test_the_halves_share_no_copy(divide):
+    _, held_out = divide(patients(400).iloc[np.arange(700) % 400])
+    assert not shared_by_halves(held_out.index)
+
+
+def test_the_halves_share_no_owner_of_photos_although_a_file_is_damaged(tmp_path):
+    random = np.random.default_rng(0)
+    rows = pd.DataFrame({"image": [f"{number}.png" for number in range(160)], "label": ["a", "b"] * 80})
+    for name in rows.image:
+        Image.fromarray(random.integers(0, 256, (8, 8), np.uint8)).save(tmp_path / name)
+    for name in rows.image[::4]:
+        (tmp_path / name).write_bytes(b"\x89PNG")
+    rows.assign(owner=[f"owner {number // 4}" for number in range(160)]).to_csv(tmp_path / "list.csv", index=False)
+    prepared = prepare_data(Preparation(tmp_path / "list.csv", tmp_path / "out", held_out=0.2, user="owner"))
+    assert not shared_by_halves([entry.user for entry in prepared.manifests[1].entries])
 
 
 @pytest.mark.parametrize("steps", [1_000, 3], ids=["fractions", "whole numbers"])

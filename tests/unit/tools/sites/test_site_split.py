@@ -232,6 +232,14 @@ def test_a_patient_stays_on_one_side_with_further_visits_and_another_id() -> Non
     assert ages(site("lyon", renumbered), run) == [trained, held_out]
 
 
+def test_the_halves_share_no_patient_and_each_has_the_minimum() -> None:
+    agree(lyon := site("lyon", visits(3)))
+    examples = read_site_examples(replace(lyon, min_count=7), opened("study"))
+    selection, report = ({*examples.held_out_persons.indices[half]} for half in examples.halves)
+    assert not selection & report
+    assert min(len(selection), len(report)) >= 7
+
+
 def test_a_stored_split_by_rows_stays_as_it_is() -> None:
     agree(lyon := site("lyon", visits(3)))
     keep_split(run := opened("study"), Split(columns=("age", "chol")))
