@@ -39,7 +39,6 @@ from fedbus.tools.dashboard.settings_form import (
     as_file,
     fields,
     read_form,
-    recommendations,
 )
 from fedbus.tools.run_control.from_run import check_held_back, check_on_server
 from fedbus.tools.run_control.parsing import RunFileError
@@ -113,14 +112,13 @@ class RunControl:
         like = request.query_params.get("like", "")
         data = request.query_params.get("data", "")
         basis = await self._basis(like, data, chosen=None)
-        shown, advice = await asyncio.to_thread(lambda: (fields(basis), recommendations(basis)))
+        shown = await asyncio.to_thread(fields, basis)
         if isinstance(basis, RunStarted):
             # Add the field that chooses among the earlier run's models. ``Criterion()`` stands for its main metric.
             criterion = basis.config.criterion
             name = metric_of(basis.config.kind).name if criterion == Criterion() else criterion.name
             shown = (replace(BEGINS_WITH, help=f"{BEGINS_WITH.help} The best is chosen by {name}."), *shown)
-        recommended = [recommendation._asdict() for recommendation in advice]
-        return JSONResponse({"fields": [asdict(field) for field in shown], "recommended": recommended})
+        return JSONResponse({"fields": [asdict(field) for field in shown]})
 
     async def check(self, request: Request) -> Response:
         """Return the problems and notices of a filled-in form, and the equivalent settings file and command."""

@@ -42,7 +42,7 @@ from fedbus.tools.run_control.run_toml import settings_toml
 from fedbus.tools.run_control.unused_examples import unused_in
 from fedbus.tools.starting.new_head import has_new_linear_head
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.recommended import Recommendation, recommended_settings
+from fedbus.tools.starting.recommended import recommended_settings
 from fedbus.tools.starting.request import FORM, RunRequest
 
 Basis = RunStarted | RunSources | None
@@ -137,22 +137,23 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
     if isinstance(basis, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
-    has_own_classes = isinstance(basis, LabelledSources) and basis.has_own_classes
-    if has_own_classes:
+    if isinstance(basis, LabelledSources) and basis.has_own_classes:
         values |= partition_of_all(manifest).by_path()
-    is_built = (basis.artifacts / ARTIFACTS_MANIFEST).is_file()
-    if has_own_classes or (is_built and has_new_linear_head(basis.artifacts)):
-        values |= {"strategy": CLASS_SUMS, "rounds": 1}
+    values |= _defaults_of_model(basis)
     if manifest.image is None:
         settings = [setting for setting in settings if setting.path != "training.augmentations"]
     return tuple(_field(setting, values) for setting in settings)
 
 
-def recommendations(basis: Basis) -> list[Recommendation]:
-    """Return the values that ``fedbus demo`` would choose for uploaded data and their model, which the form offers."""
-    if not isinstance(basis, RunSources) or not (basis.artifacts / ARTIFACTS_MANIFEST).is_file():
-        return []
-    return recommended_settings(Draft(), basis.users, basis.artifacts)
+def _defaults_of_model(basis: RunSources) -> dict[str, Any]:
+    """Return the values of the fields whose usual defaults do not suit the model, by path."""
+    has_own_classes = isinstance(basis, LabelledSources) and basis.has_own_classes
+    is_built = (basis.artifacts / ARTIFACTS_MANIFEST).is_file()
+    if has_own_classes or (is_built and has_new_linear_head(basis.artifacts)):
+        return {"strategy": CLASS_SUMS, "rounds": 1}
+    # These fields stay empty, because their defaults depend on the other settings.
+    recommendations = recommended_settings(Draft(), basis.artifacts) if is_built else []
+    return {recommendation.path: None for recommendation in recommendations}
 
 
 def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
@@ -360,10 +361,9 @@ def as_command(name: str, texts: Mapping[str, str], basis: Basis = None) -> str:
     defaults = {field.name: field.value for field in fields()}
     if basis is not None:
         words += ["--data", str(basis.users), "--artifacts", str(basis.artifacts)]
-        # With --data, the command would choose a partition itself.
-        defaults |= dict.fromkeys(PARTITION_PATHS, "") | {
-            path: str(value) for path, value in _option_defaults(basis).items()
-        }
+        # The command would choose the partition and the model's defaults itself.
+        defaults |= dict.fromkeys([*PARTITION_PATHS, *_defaults_of_model(basis)], "")
+        defaults |= {path: str(value) for path, value in _option_defaults(basis).items()}
         if texts.get("training.select") or texts.get("training.augmentations"):
             # These two can change the model's default of epochs.
             defaults["training.epochs"] = ""

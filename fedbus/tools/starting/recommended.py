@@ -1,7 +1,7 @@
-"""Recommend settings with which a model learns better or faster than with the defaults.
+"""Give a head that knows ImageNet's classes the default settings with which it learns better and faster.
 
-The defaults cannot change, because released commands must keep their results. So the demo and runs with a pretrained
-model add these settings and say so, and the dashboard's form offers them.
+Every way to start a run applies them. Only the demo also anchors the bundled model, which then forgets less, but is
+less accurate over all classes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ AVERAGED_RATE = 0.015
 
 
 class Recommendation(NamedTuple):
-    """The path of a setting, its value as the form shows it, and what this value does, as the end of a sentence."""
+    """The path of a setting, its value as an option takes it, and what this value does, as the end of a sentence."""
 
     path: str
     value: str
@@ -59,22 +59,21 @@ _FASTEST = Recommendation(
 )
 
 
-def recommended_strategy(users: Path, artifacts: Path) -> str | None:
-    """Return the name of the strategy for the folders of a dataset and a model, or None to keep the default."""
+def recommended_for_demo(chosen: Draft, users: Path, artifacts: Path) -> list[Recommendation]:
+    """Return the recommendations of ``fedbus demo`` for the folders of a dataset and a model."""
     if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
-        return Anchored.NAME
-    return Whitened.NAME if _knows_imagenet(load_manifest(artifacts, verify=False)) else None
+        return list(_strategy(chosen, Anchored.NAME))
+    return recommended_settings(chosen, artifacts)
 
 
-def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Recommendation]:
-    """Return recommendations for a dataset and a model, except for the settings that the requester has ``chosen``."""
-    strategy = recommended_strategy(users, artifacts)
-    if strategy is None:
+def recommended_settings(chosen: Draft, artifacts: Path) -> list[Recommendation]:
+    """Return the recommendations for a model, except for the settings that the requester has ``chosen``."""
+    manifest = load_manifest(artifacts, verify=False)
+    if not _knows_imagenet(manifest):
         return []
     # With secure aggregation, the server sees only the sum of the updates, but whitening needs each of them.
-    if strategy == Anchored.NAME or chosen.is_on(PROTECTION):
+    if chosen.is_on(PROTECTION):
         return list(_strategy(chosen, Anchored.NAME))
-    manifest = load_manifest(artifacts, verify=False)
     if _allows_whitening(chosen):
         return [*_strategy(chosen, Whitened.NAME), *_whitening(chosen), *_savings(chosen, manifest, _FASTEST)]
     if chosen.get(fields.STRATEGY) in (None, FedAvg.NAME):

@@ -20,8 +20,6 @@ from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
 class Conventions:
     """The ways in which commands, Python functions, run files and the dashboard read the same settings differently.
 
-    They cannot be unified, because existing scripts and run files must keep giving the same runs.
-
     Attributes:
         prefers_default_partition: the partition is normally adapted to a prepared dataset. With this flag, a request
             with a labeller or a number of examples keeps the default one if it names the artifacts of a model, or if
@@ -31,14 +29,13 @@ class Conventions:
             A quorum above 1 is a number of updates, and not a fraction.
         stores_defaults: the run's stored config also lists the strategy's default settings, and has no label noise if
             a labeller supplies the labels. This changes the config's digest, but not the trained model.
-        always_recommends: the training settings of ``recommended_settings`` are defaults for every model, and not only
-            for one that the setting ``sources.model`` names.
+        is_demo: the bundled model gets the strategy of ``recommended_for_demo``.
     """
 
     prefers_default_partition: bool = False
     converts_counts: bool = False
     stores_defaults: bool = False
-    always_recommends: bool = False
+    is_demo: bool = False
 
 
 ARGUMENTS = Conventions()
@@ -49,7 +46,7 @@ FORM = Conventions(prefers_default_partition=True, stores_defaults=True)
 """For the dashboard's form."""
 OPTIONS = Conventions(converts_counts=True, stores_defaults=True)
 """For the options of a command."""
-DEMO = replace(OPTIONS, always_recommends=True)
+DEMO = replace(OPTIONS, is_demo=True)
 """For the options of ``fedbus demo``."""
 
 

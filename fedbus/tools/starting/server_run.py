@@ -19,7 +19,7 @@ from fedbus.tools.starting.new_head import with_head_strategy
 from fedbus.tools.starting.own_classes import check_own_classes
 from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.raw_sources import is_raw
-from fedbus.tools.starting.recommended import recommended_settings
+from fedbus.tools.starting.recommended import recommended_for_demo, recommended_settings
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.server_data import ServerData
@@ -38,8 +38,6 @@ class RunOnServer(RunKind):
         """Return the run, after converting raw files into datasets and building a model if the request needs that."""
         request, code = read_code(request)
         check_sources(request)
-        # Read this now, because ``_with_data`` replaces ``sources.model`` by the artifacts that it builds.
-        is_pretrained = request.source(fields.MODEL) is not None
         has_own_classes = fields.CLASSES in request.draft
 
         if code and code.data:
@@ -55,8 +53,7 @@ class RunOnServer(RunKind):
         elif not code and STORED_OBJECTS not in request.draft:
             artifacts = sources_in(request.draft, request.folder).artifacts
             request = with_head_strategy(request, artifacts, self._workspace.note_once)
-            # Recommended training settings are defaults for a pretrained model, and in the demo for every model.
-            if not has_own_classes and (is_pretrained or request.conventions.always_recommends):
+            if not has_own_classes:
                 request = self._with_recommendations(request)
 
         resolver = resolve_and_check if request.conventions.stores_defaults else resolve
@@ -104,8 +101,13 @@ class RunOnServer(RunKind):
     def _with_recommendations(self, request: RunRequest) -> RunRequest:
         """Add recommended values for settings that the request leaves open, and report each to the requester."""
         sources = sources_in(request.draft, request.folder)
-        subject = "the demo" if request.conventions.always_recommends else "this model"
-        for recommendation in recommended_settings(request.draft, sources.users, sources.artifacts):
+        if request.conventions.is_demo:
+            subject = "the demo"
+            recommendations = recommended_for_demo(request.draft, sources.users, sources.artifacts)
+        else:
+            subject = "this model"
+            recommendations = recommended_settings(request.draft, sources.artifacts)
+        for recommendation in recommendations:
             self._workspace.note_once(recommendation.sentence(subject))
             request = request.changed(recommendation.draft)
         return request

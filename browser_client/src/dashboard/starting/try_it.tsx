@@ -23,8 +23,7 @@ import { forgetDraft, useDraft } from './drafts';
 import { Field, Fold, NameField } from './fields';
 import { CHECK_AFTER_MS, hasAny } from './submission';
 
-const recommendation = record({ path: text(), value: text(), benefit: text() });
-const form = record({ fields: list(FormField), recommended: list(recommendation) });
+const form = record({ fields: list(FormField) });
 const notice = record({ text: text(), is_warning: flag });
 /** `problems` has a message by the name of its field. The name is empty for a problem of the settings as a whole. */
 const checkResult = record({ problems: named(text()), notices: list(notice), toml: text(), command: text() });
@@ -130,26 +129,15 @@ function useCheck(body: object, hasModel: boolean) {
   return { result, problem, setProblem };
 }
 
-/** Say in a sentence for each recommended value what it is good for. */
-function benefitsText(recommended: FormDescription['recommended'], fields: FormDescription['fields']): string {
-  const sentences = recommended.map(({ path, value, benefit }) => {
-    const label = fields.find(({ name }) => name === path)?.label ?? path;
-    return `${label} “${value}” ${benefit}.`;
-  });
-  return sentences.join(' ');
-}
-
 function Form(props: {
   fields: FormDescription['fields'];
-  /** The values that `fedbus demo` chooses for the same data and model. */
-  recommended: FormDescription['recommended'];
   like: string;
   data: string;
   /** False while a model for own data is being built, or if that failed. */
   hasModel: boolean;
   showsAll: boolean;
 }): JSX.Element {
-  const { fields, recommended, like, data, hasModel } = props;
+  const { fields, like, data, hasModel } = props;
   const dashboard = useModel();
   const draftKey = `new-run.${like || data}`;
   const [{ name, settings: values }, setDraft] = useDraft(draftKey, draft, { name: '', settings: {} });
@@ -186,12 +174,6 @@ function Form(props: {
       onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
     />
   );
-  // Set or remove all recommended values. Either can change the strategy, so its settings are emptied too.
-  const recommend = (isWanted: boolean): void => {
-    const chosen = Object.fromEntries(recommended.map(({ path, value }) => [path, value]));
-    const others = Object.entries({ ...values, ...RESETS.strategy }).filter(([name]) => !(name in chosen));
-    setValues({ ...Object.fromEntries(others), ...(isWanted ? chosen : {}) });
-  };
   // The gateway marks advanced settings with `more`.
   const common = fields.filter(({ name, more }) => !more && !MAIN_FIELDS.includes(name));
   const advanced = fields.filter(({ more }) => more);
@@ -202,20 +184,6 @@ function Form(props: {
     <form id="new-run" onSubmit={(event) => void start(event)}>
       <Card title="Training">
         <div class="fields">{fields.filter(({ name }) => MAIN_FIELDS.includes(name)).map(row)}</div>
-        {recommended.length > 0 && (
-          <div class="field">
-            <label>
-              <input
-                type="checkbox"
-                checked={recommended.every(({ path, value }) => values[path] === value)}
-                aria-describedby="about-recommended"
-                onChange={(event) => recommend(event.currentTarget.checked)}
-              />{' '}
-              Train as fedbus demo does (recommended)
-            </label>
-            <small id="about-recommended">{benefitsText(recommended, fields)}</small>
-          </div>
-        )}
         {[...otherProblems.map(([, text]) => text), problem].map((text) => (
           <Problem key={text}>{text}</Problem>
         ))}

@@ -17,10 +17,14 @@ from fedbus.agents.core.schemas.setting_tables import nested, tables_merged
 from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
 from fedbus.tools.cli.demo.demo_outputs import MOST_RECORDED_BYTES
-from fedbus.tools.starting.recommended import ENCODING, WHITENING, recommended_settings, recommended_strategy
+from fedbus.tools.dashboard.settings_form import as_command, read_form
+from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.tools.starting.recommended import ENCODING, WHITENING, recommended_settings
+from fedbus.tools.starting.request import OPTIONS, RUN_FILE, RunRequest
 from tests.support.builders import config
 
 CLASSES, FEATURES = 40, 32
@@ -145,9 +149,10 @@ def with_head(classes, features, **base):
         (with_head(10, 8), None),
     ],
 )
-def test_the_demo_chooses_it_for_heads_that_know_imagenet(tmp_path, manifest, expected):
+def test_it_is_the_default_for_heads_that_know_imagenet(tmp_path, manifest, expected):
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
-    assert recommended_strategy(DEFAULT_USERS_DATA, tmp_path) == expected
+    values = {path: value for path, value, _ in recommended_settings(Draft(), tmp_path)}
+    assert values.get("strategy") == expected
 
 
 @pytest.mark.parametrize(
@@ -164,7 +169,7 @@ def test_the_demo_adds_small_updates_and_cheap_copies_unless_told_otherwise(tmp_
     manifest = with_head(1000, 768)
     manifest.files[VIT_PREFIX] = manifest.files["step"]
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
-    chosen = nested({path: value for path, value, _ in recommended_settings(Draft(given), tmp_path, tmp_path)})
+    chosen = nested({path: value for path, value, _ in recommended_settings(Draft(given), tmp_path)})
     assert tables_merged(given, chosen).get("training") == training
 
 
@@ -176,7 +181,7 @@ def test_every_labeller_gets_the_same_settings_unless_others_are_chosen(tmp_path
 
     def completed(**given):
         draft = Draft({"labelling": labelling, **given})
-        return draft.changed(*(advice.draft for advice in recommended_settings(draft, tmp_path, tmp_path))).as_tables()
+        return draft.changed(*(advice.draft for advice in recommended_settings(draft, tmp_path))).as_tables()
 
     training = {"corrections": "fastest", "encoding": f"{ENCODING}/768"}
     whitening = {"strategy": "whitened", "strategy_settings": WHITENING}
@@ -187,6 +192,17 @@ def test_every_labeller_gets_the_same_settings_unless_others_are_chosen(tmp_path
         slower = {**training, "learning_rate": 0.015}
         assert completed(**averaging) == {"labelling": labelling, "training": slower, **averaging}
     assert "training" not in completed(strategy="median")
+
+
+@pytest.mark.parametrize(("chosen", "strategy"), [({}, "whitened"), ({"strategy": "fedavg"}, "fedavg")])
+def test_built_artifacts_get_these_settings_in_commands_run_files_and_the_form(tmp_path, chosen, strategy):
+    (tmp_path / MANIFEST_NAME).write_text(with_head(1000, 768).model_dump_json())
+    draft = Draft({"sources": {"artifacts": tmp_path}, **chosen})
+    upload = RunSources(artifacts=tmp_path)
+    runs = [RunPreparer().prepare(RunRequest(draft, conventions)) for conventions in (OPTIONS, RUN_FILE)]
+    runs.append(read_form(chosen, upload).run)
+    assert {(run.config.strategy, run.config.training.encoding) for run in runs} == {(strategy, f"{ENCODING}/768")}
+    assert ("--strategy fedavg" in as_command("", chosen, upload)) == bool(chosen)
 
 
 def test_the_demo_records_all_updates_of_the_main_job():
