@@ -20,7 +20,7 @@ import numpy as np
 from fedbus.bus.escapes import escaped_lines
 from fedbus.bus.process.usage_reports import ONNXRUNTIME, code_without_reports
 from fedbus.data.dataset import SCHEMA_NAME
-from fedbus.data.tables.marks import MISSING_MARKS, NO_CELLS, YES_CELLS
+from fedbus.data.tables.marks import BOUND_SIGN, MISSING_MARKS, NO_CELLS, YES_CELLS
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, TableSchema, YesNoColumn
 
 ROWS = "rows.csv"
@@ -168,6 +168,8 @@ def _encoding_code(schema: TableSchema) -> str:
         encode += f"""
     if column["type"] == "date":
         date = pandas.to_datetime(cell, dayfirst=not cell[:4].isdigit(){day_first}){_CENTURY_CODE if has_last else ""}
+        if date.year in (1, 9999):  # no start or no end
+            return [column["gap"]]
         return [(date - pandas.Timestamp(column["first"])) / pandas.Timedelta(days=1)]"""
     if _has(schema, NumberColumn):
         encode += _number_code(schema)
@@ -181,14 +183,19 @@ def _number_code(schema: TableSchema) -> str:
     if any(column.unit for column in numbers):
         unit = """
     cell = cell.replace(column.get("unit", ""), "")"""
+    bounds = ""
+    if any(column.bounds for column in numbers):
+        bounds = f"""
+    limit = re.sub(r"{BOUND_SIGN}", "", cell) if column.get("bounds") else cell  # <5 counts as 5
+    is_bound, cell = limit != cell, limit"""
     codes = ""
     if any(column.gap_codes for column in numbers):
         # These are numbers that stand for a missing value, such as -999.
-        codes = """
-    if value in column.get("gap_codes", []):
+        codes = f"""
+    if value in column.get("gap_codes", []){" and not is_bound" if bounds else ""}:
         return [column["gap"]]"""
     # A separator of thousands is removed only before a group of digits, so that 72,5 never becomes 725.
-    return rf"""{unit}
+    return rf"""{bounds}{unit}
     cell = re.sub(re.escape(thousands) + r"(?={_GROUPS})", "", cell)
     value, low, high = float(cell.replace(decimal, ".").strip("%€$£ ")), column["low"], column["high"]{codes}
     if max(low - value, value - high) > {_FAR} * (high - low) or 0 < {_FAR} * value < low:

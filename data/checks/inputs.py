@@ -1,7 +1,7 @@
 """Find tables whose useful content does not reach the model, so that it has little to learn from.
 
-The preparation leaves out free text, ids and mostly empty columns, and turns a date into one number. These checks
-notice when that was the wrong guess. They compare the reasons in `Column.left_out`, which are texts that users see.
+The preparation leaves out free text and ids, and turns a date into one number. These checks notice when
+that was the wrong guess. They compare the reasons in `Column.left_out`, which are texts that users see.
 """
 
 from __future__ import annotations
@@ -182,7 +182,7 @@ def _daily_rhythm(survey: Survey, measured: _Measured) -> Finding | None:
 def _better_column(
     survey: Survey, measured: _Measured, unused: Sequence[Column], persons: Column | None
 ) -> Finding | None:
-    """Find a useful column that was left out, for example because many of its cells are empty.
+    """Find a useful column that was left out, for example because it is named like an id.
 
     Evidence: in the rows that have it, it explains far more than any measured input.
     Limits: the column may be a leak, and inputs that are useful only together seem weaker than they are.

@@ -26,6 +26,7 @@ from fedbus.data.preparing.table_vectors import encode
 from fedbus.data.preparing.unit_row import without_unit_row
 from fedbus.data.questions.marks import with_marks_as_values
 from fedbus.data.splits import Splitter
+from fedbus.data.tables.bounds import as_measurements, with_limits
 from fedbus.data.tables.centuries import with_century
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, select_columns
@@ -48,6 +49,7 @@ from fedbus.data.tables.schema import (
     TableSchema,
     YesNoColumn,
 )
+from fedbus.data.tables.single_cells import Declared
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import may_be_id
 from fedbus.data.wording import OTHER_DATA, Note, number_of, quoted, some_of, summarised
@@ -102,11 +104,11 @@ def vectors_of(
     is_guess = options.predict is None and label not in table.classes
     is_regression = options.predict == "quantity"
     if is_guess:
-        is_regression = is_continuous(contents[label]) and _are_numbers(classes)
-    unit = contents[label].unit if is_regression else ""
-    _note_units(contents.of(candidates), details.append)
+        is_regression = is_continuous(rows.content(label)) and _are_numbers(classes)
+    unit = rows.content(label).unit if is_regression else ""
+    _note_units({name: rows.content(name) for name in candidates}, details.append)
     if is_regression:
-        rows.read_targets(label, unit)
+        rows.read_targets(label, unit, bounds=True)
     else:
         rows.read_classes(label, classes or ())
         if is_guess and not classes:
@@ -143,7 +145,7 @@ def vectors_of(
         levels = tuple(map(float, classes)) if classes else levels_of(_for_levels(rows, parts, other, label, unit))
         low = float(rows.labels.min())
         high = float(rows.labels.max())
-        predicted = ContinuousLabel(name=label, low=low, high=high, levels=levels, unit=unit)
+        predicted = ContinuousLabel(name=label, low=low, high=high, levels=levels, unit=unit, bounds=True)
     else:
         class_names = classes or table.classes.get(label) or sorted_names(rows.labels.tolist())
         predicted = ClassLabel(name=label, classes=check_name_lengths(tuple(class_names)))
@@ -165,12 +167,15 @@ def vectors_of(
 def _clear_codes(rows: _Rows, names: Iterable[str]) -> MissingCodes:
     """Empty the cells of these columns that clearly have a code for a missing value, and return the codes."""
     codes = {}
-    for name, content in rows.contents.of(names).items():
+    for name in names:
+        # The 999 of >999 is no code.
+        content = as_measurements(name, rows.contents)
         # The value labels of a file say what its codes mean.
         is_plain = content.kind == "number" and content.numbers.ndim == 1 and name not in rows.table.value_labels
         if is_plain and (found := clear_codes_among(content.numbers)):
             codes[name] = found
-    if rows.clear(codes):
+    if codes:
+        rows.clear(codes)
         cells = [f"{name}={code_text(code)}" for name, found in codes.items() for code in found]
         rows.note(f"read as missing values: {some_of(cells, 20)}")
     return codes
@@ -225,7 +230,7 @@ def vectors_like(
     rows.clear({column.name: column.gap_codes for column in coded})
     rows.clear(parse_codes(options.gap_code, table, label.name))
     if isinstance(label, ContinuousLabel):
-        rows.read_targets(label.name, label.unit)
+        rows.read_targets(label.name, label.unit, bounds=label.bounds)
     else:
         rows.read_classes(label.name, label.classes)
         classes = set(label.classes)
@@ -272,6 +277,11 @@ class _Rows:
         self.options = options
         self.note = note
         self._skipped: list[SkippedEntry] = []
+        self._bounded: list[str] = []
+
+    def content(self, name: str) -> Content:
+        """Return what a column contains for a model, which takes a bound such as `<5` for its limit."""
+        return with_limits(as_measurements(name, self.contents), self.contents.notation)
 
     def clear(self, codes: MissingCodes) -> bool:
         """Empty the cells that have a code for a missing value, and return whether there were any."""
@@ -293,12 +303,15 @@ class _Rows:
             self.contents = Contents(self.table, self.contents.notation)
         return kept
 
-    def read_targets(self, label: str, unit: str) -> None:
-        """Read the labels as numbers with this unit."""
+    def read_targets(self, label: str, unit: str, *, bounds: bool) -> None:
+        """Read the labels as numbers with this unit, and with `bounds` as in a schema."""
         if self.table.columns[label].ndim > 1:
             # This refuses an array with several numbers in each row.
             self.table.texts(label, "--label")
-        content = read_as("number", self.table.cells(label), self.contents.notation, unit=unit)
+        exact = read_as("number", self.table.cells(label), self.contents.notation, unit=unit)
+        content = with_limits(exact, self.contents.notation) if bounds else exact
+        if content is not exact:
+            self._bounded.append(label)
         self.labels = content.numbers.astype(np.float64).ravel()
         self._skip_unlabelled(label, np.flatnonzero(np.isnan(self.labels)).tolist())
 
@@ -332,6 +345,7 @@ class _Rows:
         self.origin = Origin(self.contents, np.arange(len(table)))
         encoded = encode(table, columns, self.contents.notation, known=known)
         self.values = encoded.values
+        self._bounded += encoded.bounded
         for sentence in encoded.notes:
             self.note(sentence)
         is_empty = ~encoded.has_fitting_cell & self._has_no_word(columns)
@@ -342,8 +356,9 @@ class _Rows:
             kept = self.skip(dict.fromkeys(empty, "no value in any column"))
             self.values = self.values[kept]
             self.origin = self.origin.at(kept)
-        missing = np.count_nonzero(np.isnan(self.values), axis=0)
-        counts = {column.name: int(missing[span].sum()) for column, span in positions_of(columns)}
+        if self._bounded:
+            self.note(f"cells such as <5 count as their limit in {some_of(self._bounded)}")
+        counts = {column.name: _count_missing(column, self.values[:, span]) for column, span in positions_of(columns)}
         if imputed := [f"{name} ({count:,})" for name, count in counts.items() if count]:
             self.note(f"imputed missing values in {some_of(imputed)}")
 
@@ -355,6 +370,8 @@ class _Rows:
     def examples(self, schema: TableSchema, parts: Iterable[list[int]]) -> list[Examples]:
         """Return the rows of each part, imputed and with labels named. The first also lists the skipped rows."""
         np.copyto(self.values, fillings_of(schema), where=np.isnan(self.values))
+        columns = tuple(map(self._with_found_bounds, schema.columns))
+        schema = schema.model_copy(update={"columns": columns, "label": self._with_found_bounds(schema.label)})
         if isinstance(schema.label, ContinuousLabel):
             labels = nearest_levels(self.labels, schema.label.levels)
             classes = tuple(map(level_name, schema.label.levels))
@@ -378,6 +395,17 @@ class _Rows:
         )
         return [replace(first, skipped=tuple(self._skipped)), *others]
 
+    def _with_found_bounds(self, column: Declared) -> Declared:
+        if not isinstance(column, NumberColumn | ContinuousLabel):
+            return column
+        return column.model_copy(update={"has_bounds": column.name in self._bounded})
+
+
+def _count_missing(column: Column, values: NDArray[np.float32]) -> int:
+    """Count the missing values among the encoded ones [n, width] of a column. A missing category has only zeros."""
+    is_missing = ~values.any(axis=1) if isinstance(column, CategoryColumn) else np.isnan(values)
+    return int(np.count_nonzero(is_missing))
+
 
 def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | None) -> Selection:
     """Choose the columns of an example among `names`, and note doubtful ones. `values` is the input size of a model."""
@@ -385,7 +413,7 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
     options = rows.options
     chosen = [name for name in options.column if name not in (label, *options.without)]
     candidates = chosen or [name for name in names if name not in (*options.without, *table.nameless)]
-    contents = {name: with_marks_as_values(table, name, rows.contents[name]) for name in candidates}
+    contents = {name: with_marks_as_values(table, name, rows.content(name)) for name in candidates}
     selection = select_columns(
         contents, names, chosen=chosen, without=options.without, nameless=table.nameless, values=values
     )

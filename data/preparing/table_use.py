@@ -127,10 +127,12 @@ def _use_with_texts(
         others.remove(label)
     named = [name for name in others if name not in table.nameless]
     inputs = [name for name in named if name.lower() != USER_COLUMN]
-    if any(not why_useless(name, contents[name]) for name in inputs):
+    # A column that describes only some rows is no reason to give up the texts.
+    mostly_filled = [name for name in inputs if 2 * contents[name].filled >= len(table)]
+    if any(not why_useless(name, contents[name]) for name in mostly_filled):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
         return TableUse("rows", label=label)
-    short_texts = [name for name in inputs if why_useless(name, contents[name]) == UNIQUE_WORDS]
+    short_texts = [name for name in mostly_filled if why_useless(name, contents[name]) == UNIQUE_WORDS]
     all_texts = [name for name in (*texts, *short_texts) if name != label]
     _note_further_texts(text, all_texts, f" --label {shell_word(label)}", note)
     return TableUse("classified", text, label, _user_column(table, options, note))

@@ -15,6 +15,7 @@ from fedbus.data.errors import TableError
 from fedbus.data.questions import dates, numbers
 from fedbus.data.questions.column import AskedColumn
 from fedbus.data.questions.networks import matters_to_networks
+from fedbus.data.tables.bounds import with_bounds
 from fedbus.data.tables.columns import width_of
 from fedbus.data.tables.content import READABLE_SHARE
 from fedbus.data.tables.days import have_short_year
@@ -39,12 +40,14 @@ class Encoded(NamedTuple):
         notes: sentences on cells that do not fit.
         has_fitting_cell: whether each row has a number, a date, an answer or a listed word.
         has_other_cell: whether each row has an unreadable cell or an unlisted word.
+        bounded: the columns in which cells such as `<5` have become numbers.
     """
 
     values: NDArray[np.float32]
     notes: tuple[str, ...]
     has_fitting_cell: NDArray[np.bool]
     has_other_cell: NDArray[np.bool]
+    bounded: tuple[str, ...]
 
 
 def encode(table: Table, columns: Sequence[Column], notation: Notation, *, known: bool) -> Encoded:
@@ -69,6 +72,7 @@ def encode(table: Table, columns: Sequence[Column], notation: Notation, *, known
     values = np.empty((len(table), width_of(columns)), np.float32)
     has_fitting_cell = np.zeros(len(table), bool)
     has_other_cell = np.zeros(len(table), bool)
+    bounded = []
     unknown = []
     unreadable = []
     outside = []
@@ -81,7 +85,11 @@ def encode(table: Table, columns: Sequence[Column], notation: Notation, *, known
             numbers_of_rows = table.columns[column.name].reshape(target.shape)
             target[:] = numbers_of_rows
         else:
-            read = _without_open_ranges(column, read_column(column, table, notation))
+            exact = read_column(column, table, notation)
+            read = with_bounds(column, exact, notation)
+            if read.fitting > exact.fitting:
+                bounded.append(column.name)
+            read = _without_open_ranges(column, read)
             put_values(column, read.values, target)
             if isinstance(column, CategoryColumn):
                 has_fitting_cell |= read.values < len(column.categories)
@@ -103,7 +111,7 @@ def encode(table: Table, columns: Sequence[Column], notation: Notation, *, known
         *summarised(outside, "columns have values outside the range in the schema"),
         *summarised(without_century, "columns have two-digit years"),
     )
-    return Encoded(values, notes, has_fitting_cell, has_other_cell)
+    return Encoded(values, notes, has_fitting_cell, has_other_cell, tuple(bounded))
 
 
 def _check_width(table: Table, column: Column) -> None:

@@ -54,12 +54,10 @@ def questions(column: AskedColumn) -> Iterator[OpenQuestion]:
 def with_marks_as_values(table: Table, name: str, content: Content) -> Content:
     """Return a column's content, in which the marks that may be categories are words. A network then loses nothing.
 
-    Marks that may mean 0 or no stay missing values, which have a flag, but do not make their column count as empty.
+    Marks that may mean 0 or no stay missing values, which have a flag.
     """
-    if content.cells is None or content.kind == "date" or name in table.value_labels:
+    if content.cells is None or content.kind != "words" or name in table.value_labels:
         return content
-    if content.kind != "words":
-        return content if 2 * content.filled >= content.rows else replace(content, marked=_count_marks(table, name))
     cells = content.cells
     kept: set[str] = set()
     for question in ("dashes", "NA"):
@@ -67,13 +65,6 @@ def with_marks_as_values(table: Table, name: str, content: Content) -> Content:
         if found and _may_be_category(question, found, [*map(str, cells.values)], len(cells.values)):
             kept.update(map(str.lower, found))
     return _with_marks(table, name, content, frozenset(kept))
-
-
-def _count_marks(table: Table, name: str) -> int:
-    cells = cells_of(table, name, DASHES)
-    marks = DASHES | _NOTHING
-    counts = zip(map(str, cells.values), cells.counts.tolist(), strict=True)
-    return sum(rows for cell, rows in counts if cell.lower() in marks and cell not in _OF_PROGRAMS)
 
 
 def with_negative_tests(table: Table, name: str, content: Content) -> Content:

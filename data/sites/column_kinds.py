@@ -1,4 +1,4 @@
-"""Recognise the columns of a site's table that need care in its summary: ids, free text, and censored measurements.
+"""Recognise the columns of a site's table that need care in its summary: ids and free text.
 
 A site keeps the values of these columns out of its summary, and out of training unless it allows them. The checks here
 are therefore stricter than those of `fedbus data prepare`, which only leave out useless columns. Names, phone numbers
@@ -16,9 +16,7 @@ from fedbus.data.checks.persons import has_person_number_name
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.personal.columns import personal_kind
-from fedbus.data.tables.content import Content, Contents, read_as
-from fedbus.data.tables.marks import is_bound
-from fedbus.data.tables.notation import is_code
+from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.tables.useless_columns import (
     ID,
@@ -44,10 +42,6 @@ _MANY_NEIGHBOURS = 20
 about ten repeated values. Only one such column in 20,000 would have none, and be mistaken for a counter."""
 _SURE_SHARE = 0.75
 """Share of neighbours that makes a short column an id. One in 500 columns of 20 ages has half, and no repeat."""
-_FEWEST_MEASUREMENTS = 5
-"""Fewest distinct numbers of a measurement. With fewer, as in 1, 2, 3 and `>3`, the column has categories."""
-_NUMBERS_PER_WORD = 10
-"""Measurements have more than this many distinct numbers for each other word, such as `n.d.`."""
 ANY_WORD = Content("words", np.empty(0), Cells(["?"], np.zeros(1, np.int64)))
 """A dummy column of words, for judging a column by its name alone."""
 
@@ -55,27 +49,6 @@ ANY_WORD = Content("words", np.empty(0), Cells(["?"], np.zeros(1, np.int64)))
 def is_named_id(table: Table, name: str) -> bool:
     """Return whether the header alone shows that a column has ids. Its values must not decide that."""
     return name in table.nameless or has_id_name(name)
-
-
-def as_measurements(name: str, contents: Contents) -> Content:
-    """Return the content of a column, as numbers if it seems to have words only because many cells are like `<5`.
-
-    This decides only what the summary proposes. The other cells stay invalid values, about which the analyst is asked.
-    """
-    content = contents[name]
-    is_declared = name in contents.table.nominal or name in contents.table.value_labels
-    if content.kind != "words" or content.cells is None or is_declared:
-        return content
-    words = [str(value) for value in content.cells.values]
-    # Most columns of words have few cells that begin with a digit, and need not be parsed again.
-    if sum(word[:1].isdigit() for word in words) < _FEWEST_MEASUREMENTS or any(map(is_code, words)):
-        return content
-    numbers = read_as("number", content.cells, contents.notation, unit="")
-    assert numbers.cells is not None
-    readable = np.unique(numbers.cells.codes[~np.isnan(numbers.numbers)])
-    others = len(numbers.cells.values) - len(readable) - sum(map(is_bound, words))
-    are_measured = len(readable) >= _FEWEST_MEASUREMENTS and len(readable) > _NUMBERS_PER_WORD * others
-    return numbers if are_measured else content
 
 
 def is_free_text(name: str, content: Content) -> bool:

@@ -123,7 +123,7 @@ def _undescribed(name: str, columns: BySite, check: Note) -> Input | LeftOutColu
     if is_filled and kind == "number":
         check(f'no summary shows the size of {name}; set its "low" and "high" to the range of most of its numbers')
         unit = max(column.unit for column in columns.values())
-        return Input(NumberColumn(name=name, low=-SPREAD, high=SPREAD, unit=unit))
+        return Input(NumberColumn(name=name, low=-SPREAD, high=SPREAD, unit=unit, bounds=True))
     check(f'no summary shows the values of {name}; to use it, add {entry_of(name, kind)} to "columns"')
     return LeftOutColumn(name=name, reason=UNDESCRIBED)
 
@@ -197,9 +197,8 @@ def _numbers_or_dates(name: str, shown: BySite, *, are_dates: bool) -> Input | N
         return Input(DateColumn(name=name, first=str(np.datetime64(first, "D")), gap=mean - first), sums_by_value)
     # `max` prefers any unit to the empty string of a site that names none.
     unit = max(column.unit for column in shown.values())
-    return Input(
-        NumberColumn(name=name, low=low, high=high, gap=mean, width=len(sums_by_value), unit=unit), sums_by_value
-    )
+    column = NumberColumn(name=name, low=low, high=high, gap=mean, width=len(sums_by_value), unit=unit, bounds=True)
+    return Input(column, sums_by_value)
 
 
 def _categories(name: str, columns: BySite, remarks: Remarks) -> CategoryColumn:
@@ -250,7 +249,7 @@ def _without_deviation(name: str, columns: BySite, shown: BySite, check: Note) -
         # Each site has too few rows with its usual number for sums, but names it.
         usual = number_in(next(iter(first.frequent or ()), "")) or 0
     unit = max(column.unit for column in shown.values())
-    return Input(NumberColumn(name=name, low=usual - SPREAD, high=usual + SPREAD, gap=usual, unit=unit))
+    return Input(NumberColumn(name=name, low=usual - SPREAD, high=usual + SPREAD, gap=usual, unit=unit, bounds=True))
 
 
 def _summed(column: SiteColumn) -> int:

@@ -207,6 +207,7 @@ def merge_continuous(name: str, columns: BySite, remarks: Remarks, role: str = "
         high=mean + SPREAD * deviation,
         levels=levels_of(mean + deviation * steps),
         unit=unit,
+        bounds=True,
     )
 
 
@@ -222,7 +223,9 @@ def merge_times(name: str, columns: BySite, event: str, remarks: Remarks) -> Con
             hint="name a --label with the time from the start of follow-up to the event or to its end, such as days",
         )
     # Cox's model takes the exact times and does not round them. Two levels keep the schema short, which people edit.
-    return label.model_copy(update={"event": event, "levels": levels_of(np.array([0, label.high]))})
+    levels = levels_of(np.array([0, label.high]))
+    # A time such as >60 is censored, which only the column of events can say.
+    return label.model_copy(update={"event": event, "levels": levels, "bounds": False})
 
 
 def check_events(name: str, columns: BySite, sites: Sequence[str], remarks: Remarks) -> None:

@@ -25,11 +25,12 @@ from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.questions.marks import with_negative_tests
-from fedbus.data.sites.column_kinds import as_measurements, id_kind, is_free_text
+from fedbus.data.sites.column_kinds import id_kind, is_free_text
 from fedbus.data.sites.personal.examples import LABEL, personal_columns
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows
 from fedbus.data.sites.split_rule import Split
+from fedbus.data.tables.bounds import as_measurements
 from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.days import have_short_year, is_date
 from fedbus.data.tables.few_bits import as_typed

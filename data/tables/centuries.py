@@ -29,8 +29,8 @@ def with_century(column: DateColumn, contents: Contents, last_year: int | None, 
     `last_year` is the latest possible year, if the user has named it. Raises QuestionError if that is needed.
     """
     cells = contents.table.cells(column.name)
-    days = contents[column.name].numbers
-    if contents[column.name].filled == 0:
+    days = days_since_1970(cells, contents.notation)
+    if np.isnan(days).all():
         return column
     if isinstance(cells, Cells) and have_short_year(cells).any():
         last = _end_of_century(column.name, cells, contents, last_year)

@@ -114,7 +114,7 @@ def _describe_column(name: str, content: Content) -> Column:
     if content.kind == "date":
         return DateColumn(name=name, first=str(np.datetime64(int(np.floor(low)), "D")))
     numbers_per_row = max(1, content.numbers[:1].size)
-    return NumberColumn(name=name, low=low, high=high, width=numbers_per_row, unit=content.unit)
+    return NumberColumn(name=name, low=low, high=high, width=numbers_per_row, unit=content.unit, bounds=True)
 
 
 def _categories(content: Content) -> tuple[str, ...]:

@@ -41,7 +41,6 @@ class Content:
         cells: the distinct cells, without missing values, if the column has text.
         unreadable: number of cells that are not of this kind.
         example: index of the first row with such a cell, and the cell.
-        marked: number of missing values whose mark may mean 0 or no, if they have been counted.
     """
 
     kind: CellKind
@@ -49,7 +48,6 @@ class Content:
     cells: Cells | None = None
     unreadable: int = 0
     example: tuple[int, Any] = (0, "")
-    marked: int = 0
 
     @property
     def rows(self) -> int:

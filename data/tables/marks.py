@@ -7,7 +7,9 @@ import re
 _VALUE = re.compile(r"[-+−(]?\s*[€$£¥]?\s*\.?\d[\d\s.,'’:/eE+-]*[%€$£¥]?\)?(?:\s*(?:EUR|USD|GBP|CHF|[AaPp][Mm]))?")
 """Digits with the separators of numbers, dates or times. A sign, an accountant's bracket or a currency may precede
 them, and a percent sign, a currency or AM/PM may follow: `-1,234.5`, `($12)`, `3/4/2024`, `9:30 pm`."""
-_BOUND = re.compile(r"(?:[<>]=?|[≤≥])\s*[-+]?[.,]?\d.*")
+BOUND_SIGN = r"^(?:[<>]=?|[≤≥])\s*(?=[-+]?[.,]?\d)"
+"""Matches the sign before the number of a bound."""
+_BOUND_SIGN = re.compile(BOUND_SIGN)
 
 
 def _words(text: str) -> frozenset[str]:
@@ -55,4 +57,9 @@ def is_value(cell: str) -> bool:
 
 def is_bound(word: str) -> bool:
     """Return whether a cell is a limit of detection, such as `<5`."""
-    return _BOUND.fullmatch(word) is not None
+    return _BOUND_SIGN.match(word) is not None
+
+
+def without_bound(word: str) -> str:
+    """Return `5` for `<5`, and other cells as they are."""
+    return _BOUND_SIGN.sub("", word)

@@ -35,6 +35,10 @@ A linear fit stops for them, unless they count as "missing". The choice of a sur
 """
 HasFlag = Annotated[bool, Field(exclude_if=bool)]
 """Whether a network gets a flag for a column's missing values. It cannot learn one if no training row has any."""
+Bounds = Annotated[bool, Field(exclude_if=lambda are_read: not are_read)]
+"""Whether a model for predictions reads `<5` as 5. The models of stored schemas have learned it as a missing value."""
+HasBounds = Annotated[bool, Field(exclude_if=lambda has_any: not has_any)]
+"""Whether the rows of a prepared dataset had such cells, which an exact regression can no longer tell from numbers."""
 Accept = Annotated[tuple[Acceptable, ...], Field(exclude_if=lambda questions: not questions)]
 """The questions of sites for which the analyst accepts the usual reading, such as a dash for a missing value."""
 FamilyName = Literal["classes", "quantity", "survival"]
@@ -77,6 +81,8 @@ class NumberColumn(Frozen):
     width: Annotated[int, Field(ge=1, exclude_if=lambda width: width == 1)] = 1
     unit: Unit = ""
     gap_codes: tuple[float, ...] = Field(default=(), exclude_if=lambda codes: not codes)
+    bounds: Bounds = False
+    has_bounds: HasBounds = False
     misfits: Misfits = "stop"
     accept: Accept = ()
 
@@ -166,6 +172,8 @@ class ContinuousLabel(Frozen):
     levels: tuple[float, ...]
     unit: Unit = ""
     gap_codes: tuple[float, ...] = Field(default=(), exclude_if=lambda codes: not codes)
+    bounds: Bounds = False
+    has_bounds: HasBounds = False
     misfits: Misfits = "stop"
     accept: Accept = ()
 
@@ -206,6 +214,12 @@ class TableSchema(Frozen):
         if not self.event:
             return {}
         return {EVENT: YesNoColumn(name=self.event, misfits=self.label.misfits, accept=self.label.accept)}
+
+    @property
+    def bounded(self) -> list[str]:
+        """The names of the columns that had cells such as `<5` in a prepared dataset."""
+        numbers = (entry for entry in (*self.columns, self.label) if isinstance(entry, NumberColumn | ContinuousLabel))
+        return [entry.name for entry in numbers if entry.has_bounds]
 
     @property
     def value_names(self) -> tuple[str, ...]:

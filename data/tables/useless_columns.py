@@ -16,6 +16,8 @@ from fedbus.data.tables.table import Cells
 
 MANY_ROWS = 20
 """Minimum number of rows to recognise a column of row numbers. In fewer rows, consecutive numbers may be chance."""
+_FEWEST_FILLED = 10
+"""Fewest filled cells from which a model can learn what a mostly empty column, or its flag, tells."""
 CONSTANT = "the same value in all rows"
 ID = "an id"
 ROW_NUMBER = "it numbers the rows"
@@ -59,8 +61,8 @@ def why_useless(name: str, content: Content) -> str:
     rows = content.rows
     if not content.filled:
         return "empty"
-    if 2 * (content.filled + content.marked) < rows:
-        return f"{1 - content.filled / rows:.0%} of its cells are empty"
+    if content.filled < min(_FEWEST_FILLED, rows / 2):
+        return f"only {content.filled} of its cells {'is' if content.filled == 1 else 'are'} filled"
     if content.distinct == 1 and content.filled == rows > 1:
         return CONSTANT
     if is_id(name, content):

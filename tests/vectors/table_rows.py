@@ -19,6 +19,7 @@ from tests.unit.data.tables.prepared import prepared
 
 NUMBER, FLAG = NumberColumn(name="c", low=0, high=1), YesNoColumn(name="c")
 MEMORY = NumberColumn(name="c", low=0, high=1, unit="MB")
+BOUNDED = MEMORY.model_copy(update={"bounds": True, "gap_codes": (999,)})
 DATE = DateColumn(name="c", first="2020-02-28")
 JOB = CategoryColumn(name="c", categories=("Nurse", "cook", "none", "Élève"))
 ENGLISH, GERMAN = Notation(), Notation(",", day_first=True)
@@ -78,6 +79,10 @@ def table_cases() -> dict[str, object]:
         (CategoryColumn(name="c", categories=("1", "a-b")), GERMAN, ["1.0", "1,0", "1,5", "A–b"]),
         (NUMBER, GERMAN, [*COMMAS.split(), "1 234,5", "5,50 €", "1,234", "1.23"]),
         (MEMORY, ENGLISH, ["80 MB", "1,024MB", "MB 5", "2.5", "80 GB", "MB", "unknown", ""]),
+        (MEMORY, ENGLISH, ["<5", "<5 MB"]),
+        (BOUNDED, ENGLISH, ["<0.5", "< 5 MB", ">=1,000", "≤-2", ">999", "999", "<", "<x", "<<5"]),
+        (BOUNDED, GERMAN, ["<0,5", "≥1.000 MB"]),
+        (DATE, GERMAN, ["9999-12-31", "31.12.9999", "0001-01-01", "9999-12-31 23:59:59"]),
         (MEMORY, GERMAN, ["2,5 MB", "1.024 MB"]),
         (DATE, ENGLISH, dates),
         (DATE, GERMAN, dates),

@@ -9,8 +9,8 @@ import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
 import { decodeFile } from '../texts/decode';
 import { findDayFirst, MS_PER_DAY, timeOf } from './dates';
-import { categoryOf, type Column, encodeCell, isMissing, isRequired, plain as normalised } from './encode';
-import { findDecimal, type Notation, numberOf, withoutUnit } from './notation';
+import { amountOf, categoryOf, type Column, encodeCell, isMissing, isRequired, plain as normalised } from './encode';
+import { findDecimal, type Notation, withoutUnit } from './notation';
 
 /** A row in the plain notation, in the order of the schema's columns. */
 export interface LabelledRow {
@@ -91,9 +91,9 @@ function findNotation(schema: TableSchema, cellsByColumn: readonly (readonly str
 }
 
 /** Return a class label unchanged, and a numeric label as a plain number, or as an empty text if it is not a number. */
-function plainLabel(label: TableSchema['label'], cell: string, { decimal }: Notation): string {
+function plainLabel(label: TableSchema['label'], cell: string, notation: Notation): string {
   if (label.type === 'classes') return cell;
-  const target = numberOf(withoutUnit(cell, label.unit), decimal);
+  const target = amountOf(label, cell, notation);
   return String(target ?? '');
 }
 

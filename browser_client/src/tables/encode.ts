@@ -6,7 +6,7 @@
 import { MISSING_MARKS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/shards';
 import { daysOf, MS_PER_DAY, timeOf } from './dates';
-import { type Notation, numberOf, PLAIN, withoutUnit } from './notation';
+import { type Notation, numberOf, PLAIN, withoutBound, withoutUnit } from './notation';
 
 export type Column = TableSchema['columns'][number];
 
@@ -41,13 +41,17 @@ function listsMark(categories: readonly string[], mark: string): boolean {
   return mark !== '' && categories.some((category) => category.toLowerCase() === mark);
 }
 
+/** Return whether days since 1970 lie in the year 1 or 9999, which databases write for "no start" and "no end". */
+const isOpenDate = (days: number | null): boolean => days !== null && (days < -718_797 || days >= 2_932_532);
+
 /** Return whether a cell is empty or has a mark for a missing value. */
 export function isMissing(column: Column, cell: string, notation: Notation = PLAIN): boolean {
   if (column.type === 'number') {
     // Some tables mark a missing value with a number such as -999.
-    const value = valueOf(column, plain(cell), notation);
+    const value = numberOf(withoutUnit(plain(cell), column.unit), notation.decimal);
     if (value !== null && column.gap_codes.includes(value)) return true;
   }
+  if (column.type === 'date' && isOpenDate(daysOf(plain(cell), notation.dayFirst))) return true;
   const word = plain(cell).toLowerCase();
   if (column.type === 'category' && listsMark(column.categories, word)) return false;
   if (MISSING_MARKS.includes(word)) return true;
@@ -95,9 +99,14 @@ export function categoryOf(categories: readonly string[], word: string, notation
   return similar >= 0 ? similar : categories.length;
 }
 
+/** Parse a number with the unit of its column or label, or return null. */
+export function amountOf(column: { unit: string; bounds: boolean }, text: string, notation: Notation): number | null {
+  return numberOf(withoutUnit(column.bounds ? withoutBound(text) : text, column.unit), notation.decimal);
+}
+
 /** Parse a cell, or return null if it is not of the column's type. A date becomes the days since `column.first`. */
 function valueOf(column: Exclude<Column, { type: 'category' }>, text: string, notation: Notation): number | null {
-  if (column.type === 'number') return numberOf(withoutUnit(text, column.unit), notation.decimal);
+  if (column.type === 'number') return amountOf(column, text, notation);
   if (column.type === 'yes-no') {
     const word = text.toLowerCase();
     const number = numberOf(text, notation.decimal);

@@ -40,6 +40,9 @@ export function numberOf(text: string, decimal: Notation['decimal']): number | n
   return Math.abs(number) <= LARGEST_FLOAT32 ? number : null;
 }
 
+/** Return `5` for a bound such as `<5`, and other cells as they are. Mirrors data/tables/marks.py. */
+export const withoutBound = (cell: string): string => cell.replace(/^(?:[<>]=?|[≤≥])\s*(?=[-+]?[.,]?\d)/, '');
+
 /** Return a cell without the unit before or behind its number. Cells with other units stay as they are. */
 export function withoutUnit(cell: string, unit: string): string {
   if (!unit) return cell;

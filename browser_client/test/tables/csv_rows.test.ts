@@ -52,9 +52,8 @@ describe('a CSV file', () => {
   test('has quantities in the notation of its numbers', () => {
     const price = { event: '', type: 'quantity' as const, name: 'price', low: 1, high: 2, levels: [1, 2], unit: '' };
     const text = 'age;job;since;smoker;price\n1,5;cook;2020-01-01;no;1.234,5\n1,5;cook;2020-01-01;no;?\n';
-    expect(read(text, { ...schema, label: { ...price, gap_codes: [] } }).rows.map((row) => row.label)).toEqual([
-      '1234.5',
-      '',
-    ]);
+    expect(
+      read(text, { ...schema, label: { ...price, gap_codes: [], bounds: false } }).rows.map((row) => row.label),
+    ).toEqual(['1234.5', '']);
   });
 });

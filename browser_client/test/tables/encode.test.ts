@@ -45,6 +45,7 @@ describe('the browser encodes as data/tables/encode.py does', () => {
       width: 1,
       unit: '',
       gap_codes: [-9],
+      bounds: false,
     };
     expect([...encodeRows({ columns: [column] }, [['-9.0'], ['9']], null).data]).toEqual([5, 9]);
   });

@@ -15,6 +15,7 @@ from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.data.dataset import DatasetManifest
+from fedbus.data.wording import listed
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, formula_of
 from fedbus.statistics.fits.interface import Solved
@@ -29,8 +30,15 @@ def formula_and_base(name: FitName, dataset: DatasetManifest) -> tuple[Formula, 
             f"the {name} model needs a table, and the data are {dataset.form}",
             hint="name a table, or leave `sources.model` out",
         )
+    fit = fit_named(name)
+    # The schema of a run at sites has no entries, and each site judges its own cells.
+    if fit.is_for_estimates and dataset.entries and (bounded := dataset.table.bounded):
+        raise DataMismatchError(
+            f"the table had cells such as <5 in {listed(bounded)}, and their limits would bias a linear model",
+            hint="write numbers into these cells or empty them, and prepare the table again; or use another model",
+        )
     formula = formula_of(dataset.table, dataset.scaling)
-    return formula, fit_named(name).start(formula)
+    return formula, fit.start(formula)
 
 
 def model_file(content: bytes) -> ArtifactFile:

@@ -19,6 +19,7 @@ from fedbus.data.questions.column import AskedColumn, OpenQuestion
 from fedbus.data.questions.networks import matters_to_networks
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.summary import shared_codes
+from fedbus.data.tables.bounds import with_bounds
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.encode import fillings_of, positions_of, put_values
 from fedbus.data.tables.levels import level_name, nearest_levels
@@ -133,8 +134,12 @@ class ReadTable:
         return vectors
 
 
-def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: SiteSetup, persons: Persons) -> ReadTable:
+def read_table(
+    table: Table, schema: TableSchema, source: SiteSource, setup: SiteSetup, persons: Persons, *, is_exact: bool = False
+) -> ReadTable:
     """Read one of the source's tables, or some of its rows, which belong to ``persons``.
+
+    With ``is_exact``, bounds such as ``<5`` stay invalid values.
 
     Raises:
         SiteProblemError: a column is missing, withheld or an id, or most of its cells have another type or unit.
@@ -151,7 +156,8 @@ def read_table(table: Table, schema: TableSchema, source: SiteSource, setup: Sit
     columns = {}
     for column in declared:
         table_fit.check_width(table, column)
-        columns[column.name] = read_column(column, table, contents.notation)
+        read = read_column(column, table, contents.notation)
+        columns[column.name] = read if is_exact else with_bounds(column, read, contents.notation)
         table_fit.check_type(table, column, columns[column.name], setup.min_count, persons)
     filled = tuple(map(_with_fill_value, schema.columns))
     own_schema = schema.model_copy(update={"columns": filled, **contents.notation._asdict()})

@@ -47,6 +47,7 @@ export const NumberColumn = record({
   width: withDefault(integer(1), 1),
   unit: withDefault(text(), ''),
   gap_codes: withDefault(list(real), []),
+  bounds: withDefault(flag, false),
 });
 export type NumberColumn = Checked<typeof NumberColumn>;
 
@@ -73,6 +74,7 @@ export const ContinuousLabel = record({
   levels: list(real),
   unit: withDefault(text(), ''),
   gap_codes: withDefault(list(real), []),
+  bounds: withDefault(flag, false),
 });
 export type ContinuousLabel = Checked<typeof ContinuousLabel>;
 

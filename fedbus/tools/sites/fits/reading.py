@@ -131,13 +131,15 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
     assert schema is not None
     assert isinstance(source.data, Table)
     training, held_out = division.rows()
-    table = read_table(source.data, schema, source, setup, source.persons[: len(source.data)])
+    is_exact = run.started.config.uses_all_rows
+    table = read_table(source.data, schema, source, setup, source.persons[: len(source.data)], is_exact=is_exact)
     write_own_schema(setup, run, source, table.schema)
     run.check()
     parts = [_Part(table, np.concatenate([training, held_out]))]
     sides = [_Part(table, training), _Part(table, held_out)]
     if isinstance(source.held_out, Table):
-        separate = read_table(source.held_out, schema, source, setup, source.persons[len(source.data) :])
+        persons = source.persons[len(source.data) :]
+        separate = read_table(source.held_out, schema, source, setup, persons, is_exact=is_exact)
         parts.append(_Part(separate, np.arange(len(source.held_out))))
         sides = parts
     examples = [side.table.examples(_checked_rows(side), run.dataset.scaling) for side in sides]
@@ -266,4 +268,5 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: 
         persons = _persons_by_text(unlisted, rows.persons[is_unlisted])
         invalid_values[label_index] = InvalidCells(is_unlisted, Counter(unlisted), persons, str(setup.data))
     findings = checked_findings(parts, division.source, setup, run, note)
-    return ReadRows(rows, len(parts[0]), words, invalid_values, findings, prepared.are_exact(values))
+    has_bounds = any(part.table.bounded for part in parts if part.table)
+    return ReadRows(rows, len(parts[0]), words, invalid_values, findings, prepared.are_exact(values) and not has_bounds)

@@ -18,6 +18,7 @@ from fedbus.bus.process.systems import shell_line
 from fedbus.data.questions.asking import answers_in_schema, open_questions
 from fedbus.data.questions.column import AskedColumn
 from fedbus.data.sites.source import SiteSource
+from fedbus.data.tables.bounds import with_bounds
 from fedbus.data.tables.days import have_short_year
 from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.questions import WORDINGS
@@ -98,7 +99,7 @@ def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterat
     notation = find_notation(table, ())
     for column in columns:
         check_width(table, column)
-        read = read_column(column, table, notation)
+        read = with_bounds(column, read_column(column, table, notation), notation)
         if isinstance(column, DateColumn) and not column.last:
             read = read.rejecting(have_short_year(read.source))
         yield AskedColumn(column, table, notation, read, read.values, answers_in_schema(column))

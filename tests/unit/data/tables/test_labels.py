@@ -159,7 +159,7 @@ def test_the_caller_may_decide_between_classes_and_a_regression_target(tmp_path:
     assert found.label == ClassLabel(name="stars", classes=("0", "1", "2", "3", "4"))
     found = prepared(table, tmp_path, label="stars", predict="quantity").users.table
     assert found is not None
-    assert found.label == ContinuousLabel(name="stars", low=0, high=4, levels=(0, 1, 2, 3, 4))
+    assert found.label == ContinuousLabel(name="stars", low=0, high=4, levels=(0, 1, 2, 3, 4), bounds=True)
     houses = "\n".join(HOUSES.splitlines()[:100])
     classes = prepared(houses, tmp_path, label="price", predict="classes").users.table
     assert classes is not None

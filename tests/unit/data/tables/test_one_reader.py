@@ -9,6 +9,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+import fedbus
+from fedbus.data.dataset import MANIFEST_NAME, read_manifest
 from fedbus.data.errors import QuestionError, TableError
 from fedbus.data.examples import standardise
 from fedbus.data.preparing.options import SourceOptions
@@ -19,6 +21,8 @@ from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, flagged_values,
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, Scaling, TableSchema
 from fedbus.data.tables.table import Table
+from fedbus.tools.run_control.data_checks import DataMismatchError
+from fedbus.tools.run_control.fit_start import formula_and_base
 from tests.unit.data.tables.prepared import Prepared, prepared
 
 THIS_YEAR = date.today().year
@@ -162,6 +166,54 @@ def test_a_customary_code_far_from_all_values_is_a_missing_value(code, codes, tm
     found = with_column([code if row % 16 == 0 else 100 + row % 60 for row in range(200)], tmp_path)
     assert first_column(found).gap_codes == codes
     assert (code in found.users.values[:, 0]) == (not codes)
+
+
+@pytest.mark.parametrize("unit", ["", " mg/L"])
+@pytest.mark.parametrize("repeats", [2, 60])
+def test_a_bound_counts_as_its_limit_except_under_a_stored_schema(repeats, unit, tmp_path):
+    cells = [f"{cell}{unit}" for cell in ["<0.5", ">999"] * repeats + [f"{row % 20}.7" for row in range(60)]]
+    found = with_column(cells, tmp_path)
+    column = first_column(found)
+    assert found.users.values[:2, 0].tolist() == [0.5, 999]
+    assert (column.low, column.high, column.flag, column.has_bounds) == (0.5, 999, False, True)
+
+    table = Table("rows", {"x": object_column([f"<= 0.25{unit}", *cells[-9:]])})
+    stored = NumberColumn(name="x", low=0, high=20, unit=column.unit)
+    assert encode(table, [column], Notation(), known=False).values[0, 0] == 0.25
+    assert np.isnan(encode(table, [stored], Notation(), known=False).values[0, 0])
+
+
+def test_a_target_below_its_limit_keeps_its_row(tmp_path):
+    rows = "".join(f"{row * row % 17},{'<0.5' if row % 3 == 0 else row + 0.25}\n" for row in range(90))
+    users = prepared(f"x,crp\n{rows}", tmp_path, label="crp").users
+    assert [entry.label for entry in users.entries[::3]] == ["0.5"] * 30
+    assert users.table.bounded == ["crp"]
+
+
+def test_a_linear_model_refuses_a_table_that_had_bounds(tmp_path):
+    rows = "".join(f"{'<0.5' if row == 7 else row % 23 + 0.25},{'ab'[row % 2]}\n" for row in range(60))
+    (tmp_path / "rows.csv").write_text(f"crp,label\n{rows}")
+    fedbus.prepare(tmp_path / "rows.csv", tmp_path / "data", label="label")
+    manifest = read_manifest(next(tmp_path.rglob(MANIFEST_NAME)))
+    formula_and_base("additive", manifest)
+    with pytest.raises(DataMismatchError, match="cells such as <5 in crp"):
+        formula_and_base("linear", manifest)
+
+
+@pytest.mark.parametrize("open_rows", [30, 400])
+def test_a_date_for_no_end_is_a_missing_value_with_a_flag(open_rows, tmp_path):
+    days = [date(2020, 1, 1) + timedelta(days=3 * step) for step in range(50)]
+    found = with_column([*days, *["9999-12-31"] * open_rows], tmp_path)
+    column = first_column(found)
+    assert (column.type, column.flag) == ("date", True)
+    assert found.users.values[49:51, 0] == pytest.approx([147, 73.5], abs=0.1)
+
+
+def test_a_mostly_empty_column_is_imputed_and_named_like_a_missing_category(tmp_path):
+    rows = "".join(f"{row + 0.5 if row % 10 == 0 else ''},{'fm '[row % 3]},{row % 7},{row % 2}\n" for row in range(120))
+    found = prepared(f"lab,sex,day,label\n{rows}", tmp_path)
+    assert first_column(found).flag
+    assert "imputed missing values in lab (108), sex (40)" in found.notes
 
 
 def test_a_row_of_units_is_no_example(tmp_path):

@@ -96,7 +96,7 @@ def test_columns_that_tell_a_model_nothing_are_left_out(tmp_path: Path) -> None:
         "name": "nearly every row has another word",
         "notes": "free text",
         "same": "the same value in all rows",
-        "rare": "70% of its cells are empty",
+        "rare": "only 9 of its cells are filled",
         "empty": "empty",
         "column 10": "it has no name",
     }
@@ -215,8 +215,8 @@ def test_a_number_column_has_its_range(tmp_path: Path) -> None:
     assert schema is not None
     about = partial(pytest.approx, rel=1e-4)
     assert schema.columns[:2] == (
-        NumberColumn(name="age", low=30, high=50).model_copy(update={"gap": about(40), "flag": False}),
-        NumberColumn(name="height", low=1.5, high=2).model_copy(update={"gap": about(1.75), "flag": False}),
+        NumberColumn(name="age", low=30, high=50, flag=False, bounds=True).model_copy(update={"gap": about(40)}),
+        NumberColumn(name="height", low=1.5, high=2, flag=False, bounds=True).model_copy(update={"gap": about(1.75)}),
     )
 
 

@@ -190,15 +190,25 @@ def test_the_program_warns_of_a_number_far_outside_its_range(
     ]
 
 
+def test_the_program_takes_a_date_for_no_end_as_missing(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    column = DateColumn(name="radius", first="2024-01-01", gap=4)
+    assert numbers_read(column, ".", ["2024-01-03", "9999-12-31"]) == [2, 4]
+
+
+BOUNDED = NumberColumn(name="radius", low=0, high=9, gap=4, gap_codes=(9,), bounds=True)
+
+
 @pytest.mark.parametrize(
     ("column", "cells", "numbers"),
     [
         (YesNoColumn(name="radius", gap=0.5), ["Yes", "1.0", "0.0", "nein", "#N/A", "yse"], [1, 1, 0, 0, 0.5, 0.5]),
         (CategoryColumn(name="radius", categories=("2", "3")), ["2", "2.0", "3", "#N/A", "23"], [1, 1, 0, 0, 0]),
-        (NumberColumn(name="radius", low=0, high=9, gap=4), ["1", "#DIV/0!", "tbd"], [1, 4, 4]),
+        (NumberColumn(name="radius", low=0, high=9, gap=4), ["1", "#DIV/0!", "<2"], [1, 4, 4]),
+        (BOUNDED, ["<0.5", "≥ 9", "9", "tbd"], [0.5, 9, 4, 4]),
         (DateColumn(name="radius", first="2024-01-01", gap=4), ["2024-01-03", "NaT", "soon"], [2, 4, 4]),
     ],
-    ids=["yes-no", "category", "number", "date"],
+    ids=["yes-no", "category", "number", "bounds", "date"],
 )
 def test_the_program_reads_other_spellings_and_names_a_cell_that_it_cannot_read(
     column, cells, numbers, tmp_path, monkeypatch, capsys

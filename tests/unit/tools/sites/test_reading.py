@@ -29,6 +29,7 @@ from fedbus.tools.sites.doubts import doubts_of
 from fedbus.tools.sites.file_versions import ParsedTables
 from fedbus.tools.sites.fits.reading import ReadRows, read_rows
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.read_table import read_table as read_under_schema
 from fedbus.tools.sites.released_data import compare_rows
 from fedbus.tools.sites.site_data import read_examples
 from fedbus.tools.sites.summaries import summary_of
@@ -170,9 +171,24 @@ def test_chance_makes_no_id_no_free_text_and_no_other_unit_at_a_small_site() -> 
 def test_the_analyst_of_a_network_learns_of_frequent_invalid_values(invalid_values: int, is_told: bool) -> None:
     agree(site("lyon", patients()))
     rows = patients(count=200).assign(ill=np.random.default_rng(0).integers(0, 2, 200)).astype(object)
-    rows.loc[: invalid_values - 1, "chol"] = "<5"
+    rows.loc[: invalid_values - 1, "chol"] = "lost"
     read_examples(setup := site("bern", rows), run := code_run())
     assert ("other_finding" in doubts_of(setup, run)) == is_told
+
+
+def test_a_network_reads_the_bounds_that_are_invalid_in_a_fit() -> None:
+    rows = patients().astype(object)
+    rows.loc[:59, "chol"] = "<150"
+    rows["ended"] = [f"2024-03-{1 + row % 28:02}" if row % 3 else "9999-12-31" for row in range(200)]
+    agree(setup := site("bern", rows))
+    assert [invalid.cells for invalid in rows_of(setup).invalid_values.values()] == [{"<150": 60}, {"9999-12-31": 67}]
+
+    schema = code_run().dataset.table
+    with opened_data(setup) as (source, _):
+        read = read_under_schema(source.data, schema, source, setup, source.persons)
+    assert read.columns["chol"].values[:60].tolist() == [150] * 60
+    assert read.columns["ended"].fitting == 133
+    assert not any(column.is_invalid.any() for column in read.columns.values())
 
 
 def long_table() -> pd.DataFrame:
