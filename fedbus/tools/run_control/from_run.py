@@ -31,8 +31,10 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
+from fedbus.data.wording import some_of
 from fedbus.tools.own_code.source import code_digest
 from fedbus.tools.run_control.data_defaults import PARTITION_PATHS
+from fedbus.tools.run_control.deletion.withdrawn_runs import SiteWithdrawnError
 from fedbus.tools.run_control.lineage import withdrawn_sites_in
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
@@ -40,7 +42,7 @@ from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.run_control.run_models import RoundChoice, RunModels, find_models
 from fedbus.tools.run_control.run_sources import DataForModel, RunObjects, objects_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
-from fedbus.tools.run_control.site_restart import what_begins_anew, withdrawal_warning
+from fedbus.tools.run_control.site_restart import what_begins_anew
 from fedbus.visitors.settings import with_places
 
 
@@ -52,7 +54,7 @@ class Successor:
         scored: that model's round with its score, or ``None`` if it was not evaluated.
         warning: a sentence if no round was chosen and the result is clearly worse than the best model, else empty.
         prepared: settings of the new run, and the sources of its data and model.
-        notes: sentences on what the sites do not take over, and on sites that have trained the model but withdrawn.
+        notes: sentences on what the sites do not take over.
     """
 
     run: str
@@ -83,6 +85,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
 
     Raises:
         ModelUnknownError: the other run has no such model.
+        SiteWithdrawnError: that model has learned from a withdrawn site.
         RunFileError: a setting in ``changes`` is unknown, has an invalid value, or cannot differ from the other run's.
         SettingsConflictError: the settings contradict each other.
         FedbusError: the strategy, one of its settings or the encoding is unknown.
@@ -109,6 +112,7 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
     number = run_models.pick(choice)
     model = run_models.models[number]
 
+    await _check_not_withdrawn(bus, started, number)
     _check_same_model(started, changes)
     if earlier.sites and (number or earlier.skip_alone):
         # For comparison, each site also trains a model on its data alone. If ``number`` is above 0, that model would
@@ -131,7 +135,6 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
 
     warning = run_models.warning(number) if choice is None else ""
     notes += what_begins_anew(earlier, run.config)
-    notes += map(withdrawal_warning, sorted(await withdrawn_sites_in(bus, started, number)))
     return Successor(started.run, number, _shown_score(started, run_models, number), warning, run, tuple(notes))
 
 
@@ -303,6 +306,15 @@ async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config
             f"{changed[0]} cannot be changed, because the new local test sets would have examples on which the model "
             f"of {started.run} has trained",
             hint=f"leave {changed[0]} out, or set held_back to 0 to measure users on the test examples",
+        )
+
+
+async def _check_not_withdrawn(bus: EventBus, started: RunStarted, number: int) -> None:
+    """Refuse a model that has learned from a withdrawn site, because all models of the new run would contain it."""
+    if withdrawn := sorted(await withdrawn_sites_in(bus, started, number)):
+        raise SiteWithdrawnError(
+            f"the model of {started.run} has learned from {some_of(withdrawn)}, whose data were withdrawn",
+            hint="start again from the untrained model: --round 0 of the first run, with the other sites",
         )
 
 

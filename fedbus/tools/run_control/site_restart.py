@@ -31,14 +31,6 @@ def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
     return sentences
 
 
-def withdrawal_warning(site: str) -> str:
-    """Return the warning for a run that continues a model with the data of a withdrawn site."""
-    return (
-        f"Warning: this model contains the withdrawn site {site}, and so will all models of the new run. To train "
-        "without it, cancel the new run, and start from --round 0 of the first run."
-    )
-
-
 def _moved_ids(earlier: tuple[str, ...], new: tuple[str, ...]) -> list[str]:
     """Describe each site of both runs whose index among the sorted names changes."""
     earlier_ids = {site: index for index, site in enumerate(sorted(earlier))}

@@ -15,7 +15,7 @@ from fedbus.bus.schemas.envelope import Stored
 class SiteWithdrawnError(FedbusError):
     """A site was [withdrawn](../sites/consortium.md#withdraw-a-site) from this run, so nobody can compute it again.
 
-    Its reports and models still work.
+    Its reports and models still work, but a new run cannot start from a model that has learned from the site.
     """
 
     code = "site_withdrawn"

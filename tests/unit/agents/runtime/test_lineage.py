@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from fedbus.agents.core.schemas.class_sums import HeadCounts
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
@@ -11,13 +14,22 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
     UserJoined,
 )
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.bus.interface import reference_to
+from fedbus.bus.memory.bus import MemoryBus
+from fedbus.bus.memory.log import EventLog
+from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.objects.eraser import Fate
 from fedbus.bus.schemas.payload import Payload
+from fedbus.testing import START
 from fedbus.tools.cli.sites.deletion import how_to_repeat
 from fedbus.tools.run_control.deletion.fates import Fates
+from fedbus.tools.run_control.deletion.withdrawn_runs import SiteWithdrawnError
+from fedbus.tools.run_control.from_run import successor_with
 from fedbus.tools.run_control.lineage import Lineage
+from fedbus.tools.run_control.run_setup import start_run
+from tests.support.builders import config
+from tests.support.small_data import sources
 
 
 def run_of(name: str, base: int, result: int, *sites: str) -> list[Payload]:
@@ -50,8 +62,25 @@ def test_the_deletion_of_a_run_does_not_hide_its_sites_in_later_models() -> None
     assert "was deleted" in how_to_repeat(child, {"lyon"})
 
 
-def test_new_runs_of_a_site_that_is_invited_again_get_no_warning() -> None:
+def test_new_runs_of_a_site_that_is_invited_again_do_not_contain_its_withdrawn_data() -> None:
     assert not Lineage([*FIRST, WITHDRAWAL, *run_of("new", 0, 5, "bern")]).runs["new"].withdrawn_in(1)
+
+
+async def test_no_run_starts_from_a_model_that_contains_a_withdrawn_site() -> None:
+    bus = MemoryBus(EventLog(lambda: START), MemoryObjects())
+    started = await start_run(bus, "first", config(users=2), sources())
+    at_sites = started.config.model_copy(update={"sites": ("bern", "lyon"), "labelling": LabellingSpec(error_rate=0)})
+    started = started.model_copy(update={"run": "heart", "config": at_sites})
+    model = await bus.objects.put(b"trained")
+    counts = {"updates": 2, "examples": 40, "strategy": "fedavg", "inputs_digest": model.sha256}
+    await bus.publish(started)
+    await bus.publish(ModelPublished(run="heart", round=1, model=model, parent=started.base_model, **counts))
+    assert (await successor_with(bus, started, 1, Draft())).round == 1
+
+    await bus.publish(SiteWithdrawn(run="heart", user="bern", first_round=1))
+    with pytest.raises(SiteWithdrawnError, match="bern"):
+        await successor_with(bus, started, 1, Draft())
+    assert (await successor_with(bus, started, 0, Draft())).round == 0
 
 
 def test_class_sums_in_the_server_state_go_too_but_momentum_stays() -> None:
