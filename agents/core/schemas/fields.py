@@ -94,6 +94,8 @@ AUGMENTED_COPIES = field(lambda run: run.training.augmentations)
 AUGMENTATION = field(lambda run: run.training.augmentation)
 ENCODING = field(lambda run: run.training.encoding)
 CORRECTIONS: SettingField[Corrections] = field(lambda run: run.training.corrections)
+PERSONAL = field(lambda run: run.training.personal)
+DITTO = field(lambda run: run.training.ditto)
 STRAGGLERS = field(lambda run: run.training.stragglers)
 STRAGGLER_FRACTION = field_in(STRAGGLERS, lambda table: table.fraction)
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from fedbus.agents.core.learning.augment import augmentation_for
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.run_config import AugmentationSpec, noun_for_examples
+from fedbus.agents.core.schemas.run_config import AugmentationSpec, Select, noun_for_examples
 from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest
+from fedbus.artifacts.model_specs import ImageSpec
 
 
 def defaults_of_model(manifest: ArtifactManifest, chosen: Draft) -> Draft:
@@ -22,13 +23,21 @@ def defaults_of_model(manifest: ArtifactManifest, chosen: Draft) -> Draft:
     # and the model's defaults for the selection and the epochs do not apply.
     if fields.AUGMENTED_COPIES not in chosen:
         train_on = chosen.get(fields.TRAIN_ON)
-        if fields.TRAIN_ON not in chosen and manifest.train_on:
-            train_on = manifest.train_on
+        if fields.TRAIN_ON not in chosen and (train_on := _default_selection(manifest, chosen)):
             defaults.append(fields.TRAIN_ON.to(train_on))
         # "mismatched" is the stored value for training only on misclassified examples.
         if fields.EPOCHS not in chosen and train_on != "mismatched" and manifest.epochs > 1:
             defaults.append(fields.EPOCHS.to(manifest.epochs))
     return Draft().changed(*defaults)
+
+
+def _default_selection(manifest: ArtifactManifest, chosen: Draft) -> Select | None:
+    """Return the examples to train on, or None to leave that to the task type."""
+    # A user's misclassified images are too few for a personal model, which then loses to the shared one.
+    has_personal_models = chosen.is_on(fields.PERSONAL) or bool(chosen.get(fields.DITTO))
+    if has_personal_models and isinstance(manifest.model, ImageSpec):
+        return "all"
+    return manifest.train_on
 
 
 def _augmentation(manifest: ArtifactManifest) -> AugmentationSpec:
@@ -55,6 +64,8 @@ def describe_defaults(manifest: ArtifactManifest, defaults: Draft) -> str:
     elif SUGGESTED_KEY in manifest.base:
         # This key marks a model that fedbus has chosen and built for the data, without any pretraining.
         reason = "the model has random weights"
+    elif fields.TRAIN_ON in defaults and manifest.train_on != "all":
+        reason = "each user has a personal model"
     else:
         reason = "the model may not know these classes yet"
     training = " ".join(phrases_by_key.values())

@@ -151,7 +151,7 @@ class TrainingSpec(LocalMethods):
     select: Select | None = setting(
         None,
         "Examples to train on: misclassified (prediction differs from label) or all.",
-        default_text="misclassified for image classifiers that already know their classes, else all",
+        default_text="misclassified for shared image classifiers that already know their classes, else all",
         name="train_on",
         old_option="--select",
         spellings={"misclassified": "mismatched"},

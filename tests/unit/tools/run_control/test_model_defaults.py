@@ -65,6 +65,18 @@ def test_options_files_and_the_form_have_the_same_defaults(
     assert chosen(form.config) == expected
 
 
+@pytest.mark.parametrize(("method", "value", "text"), [("ditto", 1, "1"), ("personal", ["classifier"], "classifier")])
+def test_personal_models_train_on_all_images(method: str, value: object, text: str) -> None:
+    file = resolve_settings({"training": {method: value}}, Path())
+    assert chosen(file.config) == ("all", 1)
+    assert file.note.startswith("each user has a personal model")
+    form = read_form({f"training.{method}": text}).run
+    assert form is not None
+    assert chosen(form.config) == ("all", 1)
+    asked = resolve_settings({"training": {method: value, "train_on": "misclassified"}}, Path())
+    assert chosen(asked.config) == ("mismatched", 1)
+
+
 def test_chosen_settings_replace_those_that_suit_the_model(tmp_path: Path) -> None:
     folder = artifacts(tmp_path, "head", {"fresh_head": True})
     for settings, expected in (
