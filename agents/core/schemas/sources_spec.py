@@ -44,8 +44,7 @@ class SourcesSpec(Frozen):
         "Take additive for predictions, and linear for odds or hazard ratios. Both come from sums, "
         "at sites or in a simulation. For photos: a pretrained classifier on the Hugging Face hub, such as "
         "google/vit-base-patch16-224, or a folder written by save_pretrained. For texts with labels: an encoder, such "
-        "as sentence-transformers/all-MiniLM-L6-v2. It is built once, and kept. A head with "
-        "the classes of ImageNet gets the demo's strategy, encoding and corrections.",
+        "as sentence-transformers/all-MiniLM-L6-v2. It is built once, and kept.",
         min_length=1,
         metavar="NAME",
         why_no_form="the dashboard asks for it with the upload",
