@@ -20,9 +20,10 @@ from typing import Any, Self
 from fedbus.agents.core.client_protocol import effects
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.gateway_core import GatewayCore
-from fedbus.agents.core.client_protocol.grants import AccessRefusedError
+from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, Hello
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
+from fedbus.agents.core.client_protocol.presence import HELLO_S
 from fedbus.agents.core.client_protocol.rights import RunScope
 from fedbus.agents.core.client_protocol.seats import Seats
 from fedbus.agents.core.schemas.events import RoundPlanned, RunFinished, RunStarted, TaskAssigned
@@ -32,6 +33,7 @@ from fedbus.agents.gateway.driver.commit_pipeline import CommitPipeline
 from fedbus.agents.gateway.driver.earlier_objects import EarlierObjects
 from fedbus.agents.gateway.driver.lease_tokens import LeaseSigner
 from fedbus.agents.gateway.driver.object_cache import ObjectCache
+from fedbus.agents.gateway.driver.public_pages import PublicPages
 from fedbus.agents.gateway.driver.run_documents import RunDocuments
 from fedbus.agents.gateway.driver.spool import Spool
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -67,6 +69,7 @@ class _Connection:
 
     Attributes:
         origin: the client's website, if the gateway does not allow it in general. The token then has to name it.
+        is_public: the client is a page of another website, whose visitors can all read its token.
         resumed: wakes ``receive``, which waits while the core is ``busy`` with a frame. Setting it too often is
             harmless, because ``receive`` checks ``busy`` again.
         stack: closing it removes the callback for the end of the client's token.
@@ -74,6 +77,7 @@ class _Connection:
 
     outbox: Outbox
     origin: str | None
+    is_public: bool
     since: datetime = field(default_factory=lambda: datetime.now(UTC))
     resumed: asyncio.Event = field(default_factory=asyncio.Event)
     stack: ExitStack = field(default_factory=ExitStack)
@@ -103,6 +107,7 @@ class CoreDriver:
         self.seats = Seats(self.core.clients)
         self.access_log = AccessLog(bus, self.runs.site_data)
         self.documents = RunDocuments(bus)
+        self._public_pages = PublicPages(bus, self.runs)
         self.earlier_objects = EarlierObjects(bus, self.documents)
         self.offered_objects: Container[str] = ()
         self.object_cache = ObjectCache(bus.objects)
@@ -225,10 +230,12 @@ class CoreDriver:
 
     # Connections
 
-    def connect(self, outbox: Outbox, address: str, origin: str | None = None) -> ClientSession:
-        """Register a new WebSocket connection, whose messages go to ``outbox``. Its token must name ``origin``."""
+    def connect(
+        self, outbox: Outbox, address: str, origin: str | None = None, *, is_public: bool = False
+    ) -> ClientSession:
+        """Register a new WebSocket connection, whose messages go to ``outbox``. ``_Connection`` describes the rest."""
         connection = self.core.presence.connected(address)
-        self._connections[connection] = _Connection(outbox, origin)
+        self._connections[connection] = _Connection(outbox, origin, is_public)
         return connection
 
     async def receive(self, connection: ClientSession, frame: str | bytes) -> float:
@@ -281,11 +288,26 @@ class CoreDriver:
                     dataset, manifest = await self.documents.named_in(data)
                     self.core.event_read(item, dataset, manifest)
                     self.earlier_objects.note_event(data.run)
+                    if isinstance(data, RunStarted):
+                        self._public_pages.note_start(data)
+                        await self._check_public_pages()
                     if isinstance(data, RunStarted | RunFinished):
                         self.open_runs_changed.set()
                         self.open_runs_changed = asyncio.Event()
                 self._start_effects()
                 await self._notify_progressed()
+
+    async def _check_public_pages(self) -> None:
+        """Disconnect the public pages whose token opens a run without a defence, before its first round is read."""
+        for name, connection in self.core.clients:
+            state = self._connections.get(connection)
+            if state is None or not state.is_public or connection.grant is None:
+                continue
+            try:
+                await self._public_pages.check(connection.grant)
+            except AccessRefusedError as error:
+                self.core.presence.turned_away(connection, error, time.monotonic())
+                self.core.pool.take_back(name)
 
     async def _recall(self) -> None:
         await self.documents.recall(self.runs)
@@ -378,6 +400,8 @@ class CoreDriver:
             may_bring = self.core.pool.may_bring
             unknown = [lease for lease in dict.fromkeys(hello.resume) if may_bring(hello.client, lease)]
             brought = await self.signer.verify(hello.client, grant.name, unknown)
+            if state.is_public:
+                await self._check_new_page(grant)
             self.seats.check_socket(grant, connection.process, time.monotonic())
         except AccessRefusedError as error:
             presence.turned_away(connection, error, time.monotonic())
@@ -388,6 +412,15 @@ class CoreDriver:
                 presence.admit(connection, hello, grant, time.monotonic(), brought)
         self._start_effects()
         state.resumed.set()
+
+    async def _check_new_page(self, grant: Grant) -> None:
+        """Raise AccessRefusedError unless a public page may train with this token."""
+        try:
+            # Until the gateway has caught up, runs that have ended can still seem open.
+            await self._wait_until(lambda: self.core.is_caught_up, HELLO_S)
+        except TimeoutError:
+            raise AccessRefusedError("away", "the gateway has not read the open runs yet") from None
+        await self._public_pages.check(grant)
 
     async def _fetch(self, count: int, wait_s: float) -> None:
         """Fetch tasks for the core. Acknowledge those of users at other edges, whose own gateways assign them."""

@@ -22,8 +22,10 @@ from fedbus.agents.runtime.bundled_files import PACKAGES
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import granted, reading, serving, talking
 from tests.conftest import wait_for
+from tests.support.builders import config
 
 SHOP = "https://shop.example"
+DEFENDED = config().model_copy(update={"clip_to_median": 1.5})
 FROM_SHOP = {"Origin": SHOP}
 FROM_ELSEWHERE = {"Origin": "https://elsewhere.example"}
 ALLOW = "access-control-allow-origin"
@@ -44,7 +46,7 @@ def build_in(folder: Path) -> None:
 async def test_a_listed_origin_can_do_what_a_client_does_and_no_more(bus: Bus, tmp_path: Path) -> None:
     token, watcher, admin = [await granted(bus, role) for role in ("train", "watch", "admin")]
     async with (
-        serving(bus, tmp_path, origins="HTTPS://Shop.example:443/cart?item=1", max_failures=1) as gateway,
+        serving(bus, tmp_path, DEFENDED, origins="HTTPS://Shop.example:443/cart?item=1", max_failures=1) as gateway,
         reading(gateway, token) as http,
     ):
         model = f"/objects/{gateway.started.base_model.sha256}"
@@ -97,7 +99,7 @@ async def test_a_listed_origin_can_do_what_a_client_does_and_no_more(bus: Bus, t
 async def test_a_star_allows_every_origin_only_while_clients_need_a_token(
     bus: Bus, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with serving(bus, tmp_path, origins="*") as gateway, reading(gateway) as http:
+    async with serving(bus, tmp_path, DEFENDED, origins="*") as gateway, reading(gateway) as http:
 
         async def is_allowed() -> bool:
             return ClientInfo(**(await http.get("/client.json", headers=FROM_SHOP)).json()).origin_allowed

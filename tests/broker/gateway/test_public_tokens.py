@@ -10,14 +10,15 @@ import httpx2
 import numpy as np
 import pytest
 
-from fedbus.agents.core.client_protocol.messages import ErrorMessage
+from fedbus.agents.core.client_protocol.messages import ErrorMessage, Ping, Pong
 from fedbus.agents.core.schemas.class_sums import FirstHead
 from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, UpdateSubmitted
+from fedbus.agents.runtime.public_runs import missing_defence
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import id_of, new_token
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.tools.run_control.accountability import store_token
-from fedbus.tools.run_control.public_tokens import UndefendedRunError, missing_defence
+from fedbus.tools.run_control.public_tokens import UndefendedRunError
 from tests.broker.gateway import test_visitors
 from tests.broker.gateway.conftest import granted, serving, talking
 from tests.support.small_data import few_held_out
@@ -45,6 +46,38 @@ async def test_a_public_token_and_an_undefended_run_exclude_each_other_in_either
         await start_visitor_run(bus, "later", 5, strategy="fedavg")
     await start_visitor_run(bus, "later", 5, strategy="fedavg", sources={"held_out": few_held_out()})
     await create(bus, "later", SHOP)
+
+
+@pytest.mark.parametrize("listed", [SHOP, "*"])
+async def test_a_listed_website_cannot_train_an_undefended_run_with_any_token(
+    bus: Bus, tmp_path: Path, listed: str
+) -> None:
+    local = "http://localhost:8000"
+    for_run, for_all = [await granted(bus, "train", run=run) for run in ("shop", None)]
+    async with serving(bus, tmp_path, origins=[listed, local, "null"]) as gateway:
+        for origin in (SHOP, "null"):
+            for token, remedy in ((for_run, "--clip-to-median 1.5"), (for_all, "a token for one run")):
+                async with talking(gateway, token=token, origin=origin, welcome=False) as talk:
+                    error = await talk.receive_a(ErrorMessage)
+                    assert (error.code, remedy in error.message) == ("token", True)
+        for origin in (None, local, gateway.url):
+            async with talking(gateway, token=for_run, origin=origin):
+                pass
+
+
+async def test_a_listed_website_stays_until_its_token_opens_an_undefended_run(bus: Bus, tmp_path: Path) -> None:
+    tested, untested = [await granted(bus, "train", run=run) for run in ("tested", "untested")]
+    async with (
+        serving(bus, tmp_path, origins=SHOP) as gateway,
+        talking(gateway, "one", token=tested, origin=SHOP) as staying,
+        talking(gateway, "two", token=untested, origin=SHOP) as leaving,
+    ):
+        await start_visitor_run(bus, "tested", 5, strategy="fedavg", sources={"held_out": few_held_out()})
+        await start_visitor_run(bus, "untested", 5, strategy="fedavg")
+        assert "needs a run with a test set" in (await leaving.receive_a(ErrorMessage)).message
+        assert await leaving.closed_with() == 1008
+        await staying.send(Ping())
+        await staying.receive_a(Pong)
 
 
 @pytest.mark.parametrize(("lacks_class", "needs"), [(False, "at least 20 examples"), (True, "has 3 each of")])

@@ -18,7 +18,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import MAX_ORIGINS, id_of, new_token
 from fedbus.tools.cli.main import app
 from tests.broker.gateway.conftest import granted, reading, serving, talking
-from tests.broker.gateway.test_other_origins import ALLOW, ASKING, FROM_ELSEWHERE, FROM_SHOP, SHOP
+from tests.broker.gateway.test_other_origins import ALLOW, ASKING, DEFENDED, FROM_ELSEWHERE, FROM_SHOP, SHOP
 from tests.conftest import wait_for
 
 LISTED = "https://listed.example"
@@ -26,7 +26,7 @@ LISTED = "https://listed.example"
 
 async def test_an_origin_is_admitted_only_with_its_token_and_until_that_is_revoked(bus: Bus, tmp_path: Path) -> None:
     other = await granted(bus, "train", run="shop")
-    async with serving(bus, tmp_path, origins=LISTED) as gateway, reading(gateway, other) as http:
+    async with serving(bus, tmp_path, DEFENDED, origins=LISTED) as gateway, reading(gateway, other) as http:
 
         async def is_allowed() -> bool:
             return bool((await http.get("/client.json", headers=FROM_SHOP)).json()["origin_allowed"])

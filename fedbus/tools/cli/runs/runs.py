@@ -16,6 +16,7 @@ from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.location import EDGE_FILE
+from fedbus.agents.runtime.public_runs import missing_defence
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.files import is_recording_name
@@ -34,7 +35,6 @@ from fedbus.tools.cli.shared.shared_options import RunArgument
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.cli.watching.stall_diagnosis import report_if_not_started
 from fedbus.tools.run_control.from_run import Successor
-from fedbus.tools.run_control.public_tokens import missing_defence
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
 from fedbus.tools.run_control.run_lookup import end_of, find_run, users_at_edges
