@@ -35,6 +35,7 @@ class ClientSession:
         last_frame_at: time of its last frame.
         pushed: digests of the latest objects that were pushed to the client.
         refused_runs: the runs in which the client does not take part.
+        own_round: the latest round in which it got a task for its own examples.
         process: the random ID of the client's process, if it has sent one.
     """
 
@@ -50,6 +51,7 @@ class ClientSession:
     last_frame_at: float = float("-inf")
     pushed: dict[str, None] = field(default_factory=dict)
     refused_runs: set[str] = field(default_factory=set)
+    own_round: int = 0
     process: str = ""
 
     @property
@@ -71,6 +73,11 @@ class ClientSession:
     def is_visitor(self) -> bool:
         """True if the client is a visitor."""
         return self.hello is not None and self.hello.visitor and self.site is None
+
+    @property
+    def own_examples_in(self) -> str | None:
+        """The run in which the client's own examples replace those of one user in each round."""
+        return self.hello.own_examples_in if self.hello is not None else None
 
     @property
     def speed(self) -> float | None:

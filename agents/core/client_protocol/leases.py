@@ -68,6 +68,7 @@ class Lease:
         away_at: when the client has been disconnected for ``RETURN_S`` seconds; None while it is connected.
         halvings: how often the wait until ``backup_at`` is halved because the device is slow: 0 for usual or unknown
             speed, 1 for at most half the usual speed, 2 for at most a quarter.
+        has_own_examples: the client trains its own examples in this task, which a backup would lose.
         backup_at: when an idle client may also do the task, as a backup.
         overdue: ``overdue_at`` has passed.
         shareable: ``backup_at`` has passed, or the lease is overdue.
@@ -84,6 +85,7 @@ class Lease:
     due_at: float = inf
     away_at: float | None = None
     halvings: int = 0
+    has_own_examples: bool = False
     backup_at: float = inf
     overdue: bool = False
     shareable: bool = False

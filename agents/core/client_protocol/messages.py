@@ -101,6 +101,11 @@ class Hello(Frozen):
     )
     class_sums: bool = optional(False, "the client can send class sums; other clients get no task of such a run")
     weights: bool = optional(False, "the client applies a task's weights; other clients get the task without them")
+    own_examples_in: Name | None = optional(
+        None,
+        "a run in whose rounds the client trains its own examples in its first task; it gets that task before other "
+        "clients, and more time until one of them backs it up",
+    )
 
 
 class Ready(Frozen):

@@ -461,6 +461,7 @@ class TaskPool:
             seal=self._sign_lease(client, connection.token, name_of(task, delivery.attempt)),
         )
         lease = self.leases.grant(record, granted_at=now, halvings=self._speeds.halvings(connection.speed))
+        lease.has_own_examples = choice.has_own_examples
         self._deadlines.start(lease, now)
         lease.address = connection.address
         self._deliveries[lease.key] = delivery

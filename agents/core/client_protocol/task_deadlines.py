@@ -44,6 +44,9 @@ FIRST_BACKUP_S = 3.0
 """Seconds until a backup while the run has no duration yet, for a device of usual speed."""
 MIN_BACKUP_S = 1.0
 """Seconds until the earliest backup. A sooner one would often repeat a task that is almost done."""
+OWN_BACKUP_S = 30.0
+"""Seconds until the backup of a task with a client's own examples. Any client can claim to have some, so this also
+limits how long it can delay a round that way."""
 MAX_DOUBLINGS = 20
 """Maximum number of times that a timeout doubles, so that it stays finite. It reaches the round's deadline long
 before."""
@@ -256,6 +259,9 @@ class TaskDeadlines:
         if lease.granted_at is not None:
             lease.backup_at = max(lease.backup_at, lease.granted_at + self.backup_s(lease.key, lease.halvings))
             lease.due_at = max(lease.due_at, lease.granted_at + self.timeout_s(lease.key))
+            if lease.has_own_examples:
+                own_s = min(OWN_BACKUP_S, self._runs.deadline_s(lease.key) / FIRST_SHARE)
+                lease.backup_at = max(lease.backup_at, lease.granted_at + own_s)
         # After progress with any of its tasks (``active_at``), the client keeps the lease until it falls silent.
         if lease.since is not None and lease.active_at is not None:
             silent_at = lease.active_at + self.silence_s(lease.key)

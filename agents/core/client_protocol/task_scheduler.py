@@ -55,6 +55,7 @@ class ScheduledTask:
 
     connection: ClientSession
     instead_of: Lease | None
+    has_own_examples: bool
 
 
 class RankedQueue:
@@ -68,11 +69,13 @@ class RankedQueue:
             draws for each task that it requests. Among equal ranks, the lowest ticket wins.
 
     Attributes:
+        with_own_examples: the waiting clients that have own examples for the run.
         has_open_task: this fetch has already restarted the clients' time until they are idle. Once is enough.
     """
 
     def __init__(self, run: str, waiting: Iterable[tuple[str, Rank, Iterable[int]]]) -> None:
         self.run = run
+        self.with_own_examples: list[ClientSession] = []
         self.has_open_task = False
         self._tickets: dict[str, deque[int]] = {}
         self._heap: list[tuple[Rank, int, str]] = []
@@ -307,7 +310,10 @@ class TaskScheduler:
         others = (client for client in self._tickets if not self._is_site(client))
         ranks = {client: self._rank(client) for client in others if self._takes(client, run)}
         waiting = ((client, rank, self._tickets[client]) for client, rank in ranks.items() if rank is not None)
-        return RankedQueue(run, waiting)
+        queue = RankedQueue(run, waiting)
+        sessions = filter(None, map(self._clients.get, ranks))
+        queue.with_own_examples = [session for session in sessions if session.own_examples_in == run]
+        return queue
 
     def _rank(self, client: str) -> Rank | None:
         """Return the client's current rank, or None if it is gone, does not wait, or has no free capacity."""
@@ -322,8 +328,9 @@ class TaskScheduler:
     def choose(self, task: TaskAssigned, queue: RankedQueue) -> ScheduledTask | None:
         """Remove the best client for the task from the queue and return it; None if no client may get the task.
 
-        The order is: has not declined the task, is proven, has another token than the task's other clients, fewer
-        faults, fewer leases, faster device. Among equals, the client that has waited longest comes first.
+        The order is: has not declined the task, has own examples that the round still lacks, is proven, has another
+        token than the task's other clients, fewer faults, fewer leases, faster device. Among equals, the client that
+        has waited longest comes first.
 
         Args:
             queue: the result of ``ranked_queue`` for this run and fetch.
@@ -332,7 +339,10 @@ class TaskScheduler:
         holders = self._leases.holders(key)
         # The order of ``queue`` is valid only for an open task that any client can do and that none has declined.
         needs_own_ranking = holders or self._declined.client_count(key) or task.holder or task.shard is None
-        client = self._choose_for(task, holders) if needs_own_ranking else queue.next(self._rank)
+        if needs_own_ranking:
+            client = self._choose_for(task, holders)
+        else:
+            client = self._with_unused_examples(task, queue) or queue.next(self._rank)
         if client is None:
             return None
         connection = self._clients.get(client)
@@ -342,7 +352,18 @@ class TaskScheduler:
         del self._queue[tickets.popleft()]
         if not tickets:
             del self._tickets[client], self._since[client]
-        return ScheduledTask(connection, self._replaceable(holders) if len(holders) == MOST_HOLDERS else None)
+        has_own_examples = _has_unused_examples(connection, task)
+        if has_own_examples:
+            connection.own_round = task.round
+        replaced = self._replaceable(holders) if len(holders) == MOST_HOLDERS else None
+        return ScheduledTask(connection, replaced, has_own_examples)
+
+    def _with_unused_examples(self, task: TaskAssigned, queue: RankedQueue) -> str | None:
+        """Return a client whose own examples the task's round lacks. Faster clients would leave no task for it."""
+        for connection in queue.with_own_examples:
+            if _has_unused_examples(connection, task) and self._rank(connection.client) is not None:
+                return connection.client
+        return None
 
     def _choose_for(self, task: TaskAssigned, holders: Sequence[Lease]) -> str | None:
         """Return the best client for a task that other clients have, that some have declined, or that names a token."""
@@ -401,3 +422,8 @@ class TaskScheduler:
             if lease.overdue or not self._is_proven(lease.record.client):
                 return lease
         return None
+
+
+def _has_unused_examples(connection: ClientSession, task: TaskAssigned) -> bool:
+    """Return whether a client has own examples for the task's run, and has had no task in its round."""
+    return connection.own_examples_in == task.run and connection.own_round < task.round

@@ -77,6 +77,8 @@ export interface ClientView {
   guesses: Extract<TrainerEvent, { type: 'guessed' }> | null;
   /** Why the person's own examples are not used any more, or an empty string. */
   ownProblem: string;
+  /** Number of accepted updates from own examples, since the person has chosen them. */
+  ownDone: number;
   uploads: readonly Upload[];
   /** Number of accepted updates. */
   done: number;
@@ -90,7 +92,7 @@ export interface ClientView {
 }
 
 export type OpenConnection = (
-  handlers: Pick<ConnectionOptions, 'engine' | 'speed' | 'resume' | 'onWelcome' | 'onMessage' | 'onState'>,
+  handlers: Pick<ConnectionOptions, 'engine' | 'speed' | 'resume' | 'ownRun' | 'onWelcome' | 'onMessage' | 'onState'>,
 ) => Connection;
 
 /**
@@ -113,6 +115,7 @@ export class Client {
     shown: null,
     guesses: null,
     ownProblem: '',
+    ownDone: 0,
     uploads: [],
     done: 0,
     rejected: 0,
@@ -137,6 +140,7 @@ export class Client {
   /** Whether the trainer has refused a run for too little protection since the person's policy last changed. */
   #hasRefused = false;
   #maxTasks = MAX_TASKS;
+  #ownRun: string | undefined;
 
   constructor(
     private readonly trainer: Trainer,
@@ -155,6 +159,7 @@ export class Client {
       engine: () => this.view.engine,
       speed: () => this.view.speed,
       resume: () => [...this.#tasks.keys()],
+      ownRun: () => this.#ownRun,
       onWelcome: (welcome) => this.#onWelcome(welcome),
       onMessage: (message) => this.#onMessage(message),
       onState: (state) => this.#onConnectionState(state),
@@ -192,6 +197,16 @@ export class Client {
       if (this.#isTaskRequested) this.reconnect();
     }
     if (this.#connection.state !== 'closed') this.#proceed();
+  }
+
+  /** Tell the gateway which run gets own examples. Without that, faster clients can take all tasks of a round. */
+  announceOwnExamples(run: string | undefined): void {
+    if (run === this.#ownRun) return;
+    this.#ownRun = run;
+    if (this.#connection.state === 'closed') return;
+    // Only `hello` names the run. The leases outlast the connection.
+    this.#connection.stop();
+    this.#connection.start();
   }
 
   /** Announce that the page is closing, so that the gateway reassigns the tasks immediately. */
@@ -253,6 +268,7 @@ export class Client {
         break;
       case 'upload.accepted':
         this.#lastAccepted = this.#tasks.get(message.lease) ?? this.#lastAccepted;
+        if (this.#tasks.get(message.lease)?.contents?.own) this.view.ownDone += 1;
         if (this.#tasks.delete(message.lease)) this.view.done += 1;
         // An accepted update shows that the last problem is solved.
         this.view.problem = '';

@@ -40,6 +40,8 @@ export interface ConnectionOptions {
   readonly speed: () => number | null;
   /** Leases of the client's unfinished tasks, which each `hello` asks the gateway to resume. */
   readonly resume: () => readonly string[];
+  /** The run in which the client trains on own examples, if the gateway is to keep a task of each round for them. */
+  readonly ownRun?: () => string | undefined;
   /** The fields of `hello` that the gateway knows, if it may be older than this client. It rejects others. */
   readonly helloFields?: readonly string[];
   /** True for a visitor, who gets only places. */
@@ -155,6 +157,7 @@ export class Connection implements UploadChannel {
 
   #sendHello(): void {
     const { options } = this;
+    const ownRun = options.ownRun?.();
     const hello: ClientMessage = {
       type: 'hello',
       protocol: PROTOCOL_VERSION,
@@ -169,6 +172,7 @@ export class Connection implements UploadChannel {
       class_sums: true,
       // Only the labels of simulated users have weights.
       ...(options.isVisitor ? { visitor: true } : { weights: true }),
+      ...(ownRun && { own_examples_in: ownRun }),
     };
     // With a list of names, `stringify` writes only those fields.
     this.#transmit(JSON.stringify(hello, options.helloFields?.slice()));

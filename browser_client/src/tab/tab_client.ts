@@ -137,8 +137,11 @@ export class TabClient {
   trainOn(own: OwnExamples | null): void {
     // Clear the reason why the previous examples were not used.
     this.view.ownProblem = '';
+    this.view.ownDone = 0;
     this.trainer.post({ type: 'own', examples: own });
-    if (this.#isVisitor) this.#client.limitTasks(own === null ? 0 : 1);
+    if (this.#isVisitor) return this.#client.limitTasks(own === null ? 0 : 1);
+    // The gateway of a masked run is not told who has own examples.
+    this.#client.announceOwnExamples(own?.run && own.terms === null ? own.run : undefined);
   }
 
   /**

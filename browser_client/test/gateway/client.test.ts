@@ -96,6 +96,26 @@ beforeEach(() => {
 });
 
 describe('the client', () => {
+  test('names the run of its own examples in a new greeting, which keeps its leases', () => {
+    assign('a');
+    client.announceOwnExamples('r');
+    client.announceOwnExamples('r');
+    expect(network.sockets).toHaveLength(2);
+    network.welcome();
+    expect(network.socket.sent[0]).toMatchObject({ own_examples_in: 'r', resume: ['a'] });
+  });
+
+  test('counts an update from own examples only once it is accepted', () => {
+    for (const lease of ['revoked', 'accepted', 'other']) {
+      assign(lease);
+      trainer.onEvent({ type: 'started', lease, ...SHOWN, own: lease !== 'other' });
+      trainer.finish(lease);
+      if (lease === 'revoked') receive({ type: 'task.revoked', lease, reason: 'another client was faster' });
+      else receive({ type: 'upload.accepted', lease, upload: 1 });
+    }
+    expect([client.view.done, client.view.ownDone]).toEqual([2, 1]);
+  });
+
   test('connects only once it is started and its engine is measured', () => {
     const idle = new FakeNetwork();
     const fresh = new FakeTrainer();

@@ -112,7 +112,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
     if (hasNothingToLearn && !isUsed)
       return `This run trains only on ${noun} that the model gets wrong. Add or correct one.`;
     const risk = ownRisk(acceptableOffer.terms, noun);
-    if (isUsed) return `The tab trains on them once per round. ${risk}`;
+    if (isUsed) return `${aboutUpdates(participation?.view.ownDone ?? 0)} ${risk}`;
     return dashboard.own.wasEndedByEdit
       ? `After your change, the tab does not use them until you press the button. ${risk}`
       : risk;
@@ -172,6 +172,12 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
       )}
     </Card>
   );
+}
+
+/** Say what has become of the examples, which get into a round only if the tab finishes one of its tasks. */
+function aboutUpdates(accepted: number): string {
+  if (accepted === 0) return 'No update from them has reached the run yet. The tab trains on them in its next task.';
+  return `The tab trains on them once per round, and the run has accepted ${quantity(accepted, 'updates')} from them.`;
 }
 
 function aboutUnknown(count: number, noun: Noun): string {

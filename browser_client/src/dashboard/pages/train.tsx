@@ -48,7 +48,8 @@ export function TrainPage(): JSX.Element {
   const visitorRuns = dashboard.runList?.filter((line) => listedContents(line).places) ?? [];
   // The panel shows the latest task whose data have loaded, also while the next one is downloading.
   const shownTask = participation?.view.shown ?? null;
-  const usesOwnExamples = open.some((run) => run === dashboard.own.run);
+  const hasSentOwn = participation !== null && participation.view.ownDone > 0 && !participation.view.ownProblem;
+  const usesOwnExamples = hasSentOwn && open.some((run) => run === dashboard.own.run);
   const consent = useConsent();
   return (
     <>

@@ -183,6 +183,7 @@ export interface Hello {
   readonly visitor?: boolean;
   readonly class_sums?: boolean;
   readonly weights?: boolean;
+  readonly own_examples_in?: string | null;
 }
 
 /** The client requests tasks. */

@@ -84,6 +84,7 @@ class Driver:
         engine: str = "test",
         protection: bool = False,
         class_sums: bool = False,
+        own_examples_in: str | None = None,
         run: str | None = None,
         token: str = "token",
     ) -> ClientSession:
@@ -97,6 +98,7 @@ class Driver:
             speed=speed,
             protection=protection,
             class_sums=class_sums,
+            own_examples_in=own_examples_in,
         )
         self.core.frame_received(connection, hello.model_dump_json(), at)
         self.core.presence.admit(connection, hello, Grant(token, "train", run=run), at, brought)
