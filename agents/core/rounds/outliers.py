@@ -7,7 +7,10 @@ users have little to learn, but they end soon above it. The median would therefo
 
 Honest users do stand out once the model has learned what the others have: the only one with a rare class keeps its norm
 while theirs fall. So the limit never falls below the usual norms of earlier rounds. These are stored as multiples of
-the learning rate, if norms decay with it.
+the learning rate, if norms decay with it. With a pretrained model, such a user stands out from round 1 on, but also
+trains on more misclassified examples than the others, which raises its limit.
+
+Directions do not help. The only user with a rare class points against the others, as a reversed update does.
 """
 
 from __future__ import annotations
@@ -26,8 +29,8 @@ OUTLIER_FACTOR = 2.0
 
 With more, a reversed update of three times its size harms non-IID runs.
 """
-_EARLIER_FACTOR = 1.5
-"""An update stays if it is within this multiple of the usual norm of an earlier round."""
+_EXPLAINED_FACTOR = 1.5
+"""An update stays if it is within this multiple of a norm that an earlier round or its longer training explains."""
 FOR_EACH_HOSTILE = 10
 """One of so many updates may be hostile without raising the usual norm. Fewer updates get a wider margin."""
 _MOST_HOSTILE = 10
@@ -37,11 +40,15 @@ _MANY_UPDATES = 200
 
 
 class UpdateSize(NamedTuple):
-    """The L2 norm of an update, the examples that it stems from, and its weight in the mean."""
+    """The L2 norm of an update, the examples that it stems from, and its weight in the mean.
+
+    ``trained`` counts the examples that it was trained on. It is 0 if the server cannot check that number.
+    """
 
     norm: float
     examples: int
     weight: int
+    trained: int = 0
 
 
 @dataclass(frozen=True)
@@ -75,12 +82,16 @@ class OutlierRule:
         if not large:
             return []
         usual_examples = max(1, _usual([update.examples for update in updates.values()]))
+        usual_trained = max(1, _usual([update.trained for update in updates.values()]))
+        usual_norm = _usual([update.norm for update in updates.values() if update.norm > 0])
         median_weight = statistics.median_low(update.weight for update in updates.values())
         outliers = []
         for user, update in large.items():
             # A large user takes more steps. The gradient of a small one is noisier, and moves the mean less.
             allowance = max(1, update.examples / usual_examples, median_weight / max(1, update.weight))
-            if update.norm > limit * allowance:
+            # Steps on different examples add up like a random walk. A client that feigns mistakes gains little.
+            explained = usual_norm * math.sqrt(update.trained / usual_trained)
+            if update.norm > max(limit * allowance, _EXPLAINED_FACTOR * explained):
                 outliers.append(user)
         return outliers
 
@@ -100,7 +111,7 @@ class OutlierRule:
             # Only earlier rounds can tell what is usual.
             return self.factor * max(usual, earlier) if earlier else math.inf
         margin = self.factor * max(1, FOR_EACH_HOSTILE / len(norms), len(norms) / _MANY_UPDATES)
-        return max(margin * usual, _EARLIER_FACTOR * earlier)
+        return max(margin * usual, _EXPLAINED_FACTOR * earlier)
 
 
 def _rank_of_usual(updates: int) -> int:
@@ -139,5 +150,5 @@ class SureNorms:
         """The norm up to which an update is sure to count."""
         if self._rule is None:
             return OUTLIER_NORM
-        of_earlier = min(_EARLIER_FACTOR, self._rule.factor) * self._rule.earlier * self._rule.unit(self._rate)
+        of_earlier = min(_EXPLAINED_FACTOR, self._rule.factor) * self._rule.earlier * self._rule.unit(self._rate)
         return min(OUTLIER_NORM, max(self._rule.factor * self._largest[0], of_earlier))

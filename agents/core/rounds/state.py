@@ -411,8 +411,12 @@ class RoundState:
         for user, norm in norms.items():
             pending = self.counted[user]
             update = pending.update
-            examples = update.metrics.trained_images if rule.counts_trained else update.metrics.examples
-            sizes[user] = UpdateSize(norm * rule.decay ** (self.round - update.round), examples, pending.weight)
+            metrics = update.metrics
+            # The gateway can check the number of trained examples only if they are those of the task.
+            trained = 0 if metrics.own_examples else metrics.trained_images
+            examples = trained if rule.counts_trained and not metrics.own_examples else metrics.examples
+            fresh_norm = norm * rule.decay ** (self.round - update.round)
+            sizes[user] = UpdateSize(fresh_norm, examples, pending.weight, trained)
         return sizes
 
     def _fail(self, counted: int, *, needed: int | None = None, is_late: bool = False) -> RoundFailed:
