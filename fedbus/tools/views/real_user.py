@@ -57,7 +57,9 @@ class RealUserView:
         has_other_count = data.examples is not None and self._announced not in (None, data.examples)
         if has_other_count and data.fit is None:
             self.doubts.add("changed_data")
-        self._announced = self.examples = data.examples
+        # Joining again with the same number does not hide a larger one that its updates have claimed.
+        if data.examples != self._announced:
+            self._announced = self.examples = data.examples
         self.held_out = data.held_out
 
     @property

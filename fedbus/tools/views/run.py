@@ -483,10 +483,10 @@ class RunView(RunPhase):
         client.predict_s += data.metrics.predict_s
         client.train_s += data.metrics.train_s
         if user := self.real_users.get(data.user):
-            if not user.examples:
-                # The update has no true count if it is masked, or if it consists of the sums of a fit.
-                has_count = self.has.user_figures and not self.has.coefficients
-                user.examples = data.metrics.examples if has_count else None
+            # The update has no true count if it is masked, or if it consists of the sums of a fit.
+            if self.has.user_figures and not self.has.coefficients:
+                # That count is its weight, so a site cannot hide a large one by joining with a small one.
+                user.examples = max(user.examples or 0, data.metrics.examples)
             if self.rounds[data.round].tasks[data.user].counts:
                 user.excused.pop(data.round, None)
 
