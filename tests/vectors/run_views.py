@@ -148,6 +148,15 @@ def outlier() -> dict[str, Any]:
     return case.json("an outlier")
 
 
+def forged_outlier() -> dict[str, Any]:
+    """Return a round whose model leaves out an accepted update, which a simulated attack has made too large."""
+    case = begun()
+    last = [case.add(update(f"u{index}")) for index in range(3)][-1]
+    case.add(closed(last.sequence))
+    case.add(published().model_copy(update={"outliers": (last.sequence,)}))
+    return case.json("a forged outlier")
+
+
 def between() -> dict[str, Any]:
     """Build a run with an update between the decision to close a round and the event that closes it."""
     case = begun()
@@ -552,7 +561,7 @@ def view_cases() -> list[dict[str, Any]]:
     cases += [worsening(), halves(), own_figures(), regression(), interrupted().json("an interrupted run")]
     cases += [stopped(best_by) for best_by in ("loss", "f1", "recall:a:b")]
     cases += [costly("int8", "scaffold"), costly("float16", ditto=0.1), costly("topk:0.07", personal=("head",))]
-    cases += [broken(model_first=False), broken(model_first=True), outlier()]
+    cases += [broken(model_first=False), broken(model_first=True), outlier(), forged_outlier()]
     cases += [asynchronous(0, buffer=2), asynchronous(1, period_s=4, max_staleness=1), asynchronous(2, buffer=1)]
     cases += [case.json(f"a protected run: {name}") for name, case in {"rounds": protected(), **promises()}.items()]
     return [

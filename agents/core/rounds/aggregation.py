@@ -15,7 +15,7 @@ from itertools import islice
 from typing import Any
 
 from fedbus.agents.core.learning.encodings import Buffer
-from fedbus.agents.core.rounds.attacks.forging import under_attack
+from fedbus.agents.core.rounds.attacks.forging import ForgedUpdates, under_attack
 from fedbus.agents.core.rounds.defences import outlier_rule, rejects_outliers
 from fedbus.agents.core.rounds.integer_sum import IntegerSum
 from fedbus.agents.core.rounds.kinds import learning_of
@@ -221,7 +221,7 @@ class RoundAggregation:
             # These updates are exact statistics of the examples. The model is solved from them, without a step.
             return self.sum.solve(parent, before, sums)
         accumulator = self.sum.finish(sums)
-        return server_update(
+        made = server_update(
             self._strategy,
             name,
             accumulator,
@@ -235,11 +235,18 @@ class RoundAggregation:
             batch_norms=self._started.batch_norms,
             earlier=list(zip(earlier, self.earlier_models.values(), strict=True)),
         )
+        if made is None or not isinstance(accumulator, ForgedUpdates):
+            return made
+        # The round has closed with the updates as they were trained, so only the model's event can name these.
+        sequences = sorted(self.state.counted[user].sequence for user in accumulator.left_out)
+        return replace(made, outliers=tuple(sequences))
 
     def published(self, model: Ref, server_state: Ref | None, **fields: Any) -> ModelPublished:
         """Return the event that publishes ``model`` as the result of this round, with ``NewModel.event_fields``."""
         state = self.state
         planned = self.require_planned()
+        outliers = set(fields.get("outliers", ()))
+        aggregated = [pending.update for pending in state.counted.values() if pending.sequence not in outliers]
         return ModelPublished(
             run=state.run,
             round=state.round,
@@ -247,8 +254,8 @@ class RoundAggregation:
             parent=planned.base_model,
             inputs_digest=state.inputs_digest(),
             strategy=self.config.strategy,
-            updates=len(state.counted),
-            examples=sum(pending.update.metrics.examples for pending in state.counted.values()),
+            updates=len(aggregated),
+            examples=sum(update.metrics.examples for update in aggregated),
             server_state=server_state,
             clip_norm=self.sum.limit.norm if self.config.clip_to_median is not None else None,
             privacy=self.sum.privacy,

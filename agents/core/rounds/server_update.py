@@ -65,15 +65,17 @@ class AggregatedModel:
     Attributes:
         server_state: the strategy's vectors, such as momentum, concatenated; or any other state, serialised.
         negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
+        outliers: see ``ModelPublished.outliers``.
     """
 
     model: NDArray[np.float32]
     server_state: NDArray[np.float32] | bytes | None
     negative_variances: int = 0
+    outliers: tuple[int, ...] = ()
 
     async def event_fields(self, store: StoreResult) -> Mapping[str, object]:
-        """Return the number of negative variances."""
-        return {"negative_variances": self.negative_variances}
+        """Return the number of negative variances, and the outliers."""
+        return {"negative_variances": self.negative_variances, "outliers": self.outliers}
 
 
 def server_update(

@@ -286,6 +286,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       // The updates were combined into a new model. A round gets either one model or one failure.
       if (view.failed || view.model !== null) break;
       Object.assign(view, { model: event.data.model.sha256, privacy: event.data.privacy, published_at: time });
+      rejectOutliers(view, event.data, time);
       break;
     case 'fedbus.model.evaluated':
       if (view.score !== null) break;
@@ -448,6 +449,16 @@ function applyClosed(view: RoundView, data: DataOf<'fedbus.round.closed'>, time:
       view.refused += 1;
       reject(view, task, 'stale', 'the round had ended', time);
     }
+  }
+}
+
+/** Reject the accepted updates that the model leaves out. No `update.rejected` names them. */
+function rejectOutliers(view: RoundView, data: DataOf<'fedbus.model.published'>, time: string): void {
+  const outliers = new Set(data.outliers);
+  for (const task of view.tasks.values()) {
+    if (!isCounted(task) || !outliers.has(view.sequences.get(task.user)!)) continue;
+    view.rejections += 1;
+    leaveOut(view, task, 'norm', 'its L2 norm is too large after the simulated attack', time);
   }
 }
 

@@ -20,6 +20,7 @@ from typing import Any, Literal, NamedTuple
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.rounds.attacks.hostile_users import select_hostile
 from fedbus.agents.core.rounds.run_protection import protection_of
+from fedbus.agents.core.rounds.server_update import AggregatedModel
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.attacks import AttackSpec
@@ -147,6 +148,7 @@ class AggregatedRound:
         published: the event with the recorded model.
         model: the model that the changed aggregation gives.
         users: the users whose updates it is made from.
+        updates: their number, without those that are too large after a simulated attack.
         server_state: what the strategy keeps for the next round. The argument ``before`` is the previous round's state.
     """
 
@@ -156,7 +158,8 @@ class AggregatedRound:
         self._objects = objects
         self._before = before
         self.users = tuple(aggregation.state.accepted())
-        self.model, self.server_state = self._aggregate()
+        self.model, self.server_state, outliers = self._aggregate()
+        self.updates = len(self.users) - outliers
 
     @property
     def is_recorded(self) -> bool:
@@ -168,11 +171,11 @@ class AggregatedRound:
         pending = self._aggregation.state.counted[user]
         # The update is taken out of the sum only within this block.
         with self._aggregation.without(pending, self._update_bytes(pending)):
-            model, _ = self._aggregate()
+            model, _, _ = self._aggregate()
             return model
 
-    def _aggregate(self) -> tuple[bytes, Any]:
-        """Add the updates that the sum still lacks, and return the model and the strategy's new server state."""
+    def _aggregate(self) -> tuple[bytes, Any, int]:
+        """Add the updates that the sum still lacks. Return the model, the server state and the number of outliers."""
         aggregation = self._aggregation
         updates = [(pending, self._update_bytes(pending)) for pending in aggregation.wanted()]
         for error in aggregation.sum.add_all(updates).values():
@@ -184,8 +187,9 @@ class AggregatedRound:
         made = aggregation.made(find_object(self._objects, base), self._before, sums=sums, earlier=earlier)
         if made is None:
             # All updates have the weight 0, so nothing changes.
-            return find_model(self._objects, base), self._before
-        return bytes(made.model), None if made.server_state is None else bytes(made.server_state)
+            return find_model(self._objects, base), self._before, 0
+        state = None if made.server_state is None else bytes(made.server_state)
+        return bytes(made.model), state, len(made.outliers) if isinstance(made, AggregatedModel) else 0
 
     def _update_bytes(self, pending: PendingUpdate) -> bytes:
         submitted = pending.update
@@ -344,7 +348,7 @@ class WhatIf:
                 score = recorded if aggregated.is_recorded else evaluate(aggregated.model).score
                 old, old_loss = recorded.value_and_loss
                 new, loss = score.value_and_loss
-                rows.append(OtherRound(aggregated.published.round, old, new, old_loss, loss, len(aggregated.users)))
+                rows.append(OtherRound(aggregated.published.round, old, new, old_loss, loss, aggregated.updates))
                 progress(len(rows), len(self.rounds))
         return rows
 

@@ -259,6 +259,7 @@ class RoundView:
             case ModelPublished():
                 if self.rules.published is data:
                     self.published_at = time
+                    self._reject_outliers(data, time)
             case ModelEvaluated():
                 if self.evaluation is None:
                     self.evaluation = data
@@ -376,6 +377,15 @@ class RoundView:
                 self._move(task, "accepted")
             else:
                 self._postpone(task)
+
+    def _reject_outliers(self, published: ModelPublished, time: datetime) -> None:
+        """Reject the accepted updates that the model leaves out. No ``update.rejected`` names them."""
+        outliers = set(published.outliers)
+        for task in self.tasks.values():
+            if task.counts and task.sequence in outliers:
+                self.refused += 1
+                self.rejections += 1
+                self._reject(task, "norm", "its L2 norm is too large after the simulated attack", time)
 
     def _postpone(self, task: TaskView) -> None:
         """Forget a late update, which the next round receives. A task of an earlier round leaves with its update."""

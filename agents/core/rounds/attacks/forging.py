@@ -56,6 +56,9 @@ class ForgedUpdates:
 
     Args:
         parameters: the number of values of an update.
+
+    Attributes:
+        left_out: the users whose updates are too large after the attack. It is known once ``inner`` has been read.
     """
 
     def __init__(self, parameters: int, attacked: AttackedStrategy) -> None:
@@ -64,6 +67,7 @@ class ForgedUpdates:
         self._trained = StoredUpdates(parameters)
         self._work: dict[str, LocalWork] = {}
         self._inner: Accumulator | None = None
+        self.left_out: set[str] = set()
 
     @property
     def weight(self) -> int:
@@ -128,6 +132,7 @@ class ForgedUpdates:
                 # The gateway has already rejected honest updates above this limit. Do the same with the forged ones.
                 is_honest = np.array([user not in hostile for user in users])
                 counted = np.flatnonzero(is_honest | (norms <= config.max_update_norm)).tolist()
+            self.left_out = set(users) - {users[index] for index in counted}
             multiple = config.clip_to_median if self._attacked.strategy.CLIPS else None
             limit = round_limit([float(norms[index]) for index in counted], config.clip_norm, multiple)
             for index in counted:

@@ -140,5 +140,9 @@ class ModelPublished(RoundPayload):
     negative_variances: int = optional(
         0, "running variances of batch norms that the updates made negative; they keep their earlier values", ge=0
     )
+    outliers: Annotated[tuple[int, ...], Field(max_length=MAX_OUTLIERS)] = optional(
+        (),
+        "stream sequences of accepted updates that are left out, because they are too large after a simulated attack",
+    )
     fit: FitProgress | None = optional(None, "only in fits, whose models are JSON objects: what comes next")
     head: HeadCounts | None = optional(None, "only with class sums: what the model rests on")

@@ -123,6 +123,7 @@ export const QUESTIONS = {
   labelled_number: '{column} has a code with a value label, which may not be a measurement',
   codes: '{column} has a number far from its others, which may be a code for a missing value',
   differences: '{column} differs so much between the sites that they may use other units or codes',
+  single_rows: 'persons may have several rows, but no column names them, so the intervals could be far too narrow',
   years: '{column} has two-digit years, whose century is unclear',
   placeholders: '{column} has dates such as 1899-12-30, which programs write for a missing one',
   labels: '{column} has value labels that give its codes another meaning',
@@ -292,6 +293,7 @@ export const ModelPublished = record({
   model: Ref,
   updates: integer(0),
   privacy: optional(RoundPrivacy),
+  outliers: withDefault(list(integer(0)), []),
   fit: optional(FitProgress),
   head: optional(HeadCounts),
 });
@@ -439,6 +441,7 @@ export const Simulated = record({
   devices: withDefault(text(), ''),
   has_reports: withDefault(flag, true),
   has_predictions: withDefault(flag, true),
+  incomplete_rows: withDefault(integer(0), 0),
 });
 export type Simulated = Checked<typeof Simulated>;
 
@@ -590,7 +593,8 @@ export const Remark = record({
   rows: optional(integer(0)),
   analyses: withDefault(list(integer(0)), []),
   question: optional(literal('spellings', 'dashes', 'none', 'NA', 'thousands', 'minus', 'labelled_number',
-    'placeholders', 'codes', 'differences', 'years', 'labels', 'dates', 'zones', 'mixed', 'damaged', 'header')),
+    'placeholders', 'codes', 'differences', 'single_rows', 'years', 'labels', 'dates', 'zones', 'mixed', 'damaged',
+    'header')),
   codes: withDefault(list(real), []),
 });
 export type Remark = Checked<typeof Remark>;
@@ -616,6 +620,7 @@ export const FitAnswer = record({
   counts_persons: withDefault(flag, false),
   stops_for_doubts: withDefault(flag, false),
   has_clusters: withDefault(flag, false),
+  ids: optional(literal('named', 'plain', 'guessed', 'none')),
 });
 export type FitAnswer = Checked<typeof FitAnswer>;
 

@@ -106,8 +106,12 @@ class DryRun(Driver):
 
 
 def as_in_version_of(recorded: ModelPublished, made: ModelPublished) -> ModelPublished:
-    """Return a recomputed event without the server state of a study, if the recorded version has kept none."""
-    return made.model_copy(update={"server_state": None}) if recorded.fit and not recorded.server_state else made
+    """Return a recomputed event without what earlier versions did not record: a study's server state, and outliers."""
+    if recorded.fit and not recorded.server_state:
+        return made.model_copy(update={"server_state": None})
+    if made.outliers and not recorded.outliers:
+        return made.model_copy(update={"outliers": (), "updates": made.updates + len(made.outliers)})
+    return made
 
 
 def _reference(data: memoryview, media_type: str) -> Ref:

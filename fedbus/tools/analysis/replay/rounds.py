@@ -214,7 +214,9 @@ class AggregatorReplay:
             return None
         # Some fields follow only from the updates' bytes: the privacy figures, the progress of a statistical fit, and
         # the numbers of examples behind a linear head. Copy them for now. They are compared after aggregating, below.
-        expected = aggregation.published(data.model, data.server_state, negative_variances=data.negative_variances)
+        expected = aggregation.published(
+            data.model, data.server_state, negative_variances=data.negative_variances, outliers=data.outliers
+        )
         expected = expected.model_copy(update={"privacy": data.privacy, "fit": data.fit, "head": data.head})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
         # Leave the digest of the inputs out of this comparison, so that its difference is not reported twice.
@@ -225,9 +227,11 @@ class AggregatorReplay:
             return expected
         made = without_waiting(self._driver.last_event(aggregation))
         if isinstance(made, ModelPublished):
+            made = as_in_version_of(data, made)
             outcome.models[data.round] = made.model.sha256
             compare("the model", data.model.sha256, made.model.sha256)
-            compare("the server state", state_digest(data), state_digest(as_in_version_of(data, made)))
+            compare("the server state", state_digest(data), state_digest(made))
+            compare("the outliers", data.outliers, made.outliers)
             compare("the privacy", data.privacy, made.privacy)
             compare("the counts of labels", data.head, made.head)
             compare("the negative variances", data.negative_variances, made.negative_variances)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -18,14 +19,25 @@ from fedbus.agents.core.learning.limits import outliers_among
 from fedbus.agents.core.rounds.defences import default_outlier_factor
 from fedbus.agents.core.rounds.outliers import OutlierRule, SureNorms, UpdateSize
 from fedbus.agents.core.schemas.attacks import AttackSpec
-from fedbus.agents.core.schemas.events import MAX_OUTLIERS, ModelPublished, RoundClosed, RoundFailed, UpdateRejected
+from fedbus.agents.core.schemas.events import (
+    MAX_OUTLIERS,
+    ModelPublished,
+    RoundClosed,
+    RoundFailed,
+    UpdateRejected,
+    UserJoined,
+)
 from fedbus.agents.core.strategies.strategy import Vector
+from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
-from fedbus.tools.analysis.report import results_in_words
+from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.report import build_report, results_in_words
 from fedbus.tools.analysis.report.rounds_text import model_rows
 from fedbus.tools.simulation.custom_training import UserTask
-from tests.support.builders import config
+from fedbus.tools.views.run import RunView
+from tests.support.builders import BASE, RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.support.small_data import few_held_out
+from tests.support.verified import problems_of
 from tests.unit.agents.core.rounds.test_aggregation import HONEST, HUGE, Round
 from tests.vectors.view_case import closed
 
@@ -163,6 +175,27 @@ def test_large_and_small_users_have_higher_limits() -> None:
     assert len(RULE.outliers(usual | sizes(201, examples=2_000) | sizes(21, examples=2), rate=1)) == 2
 
 
+@pytest.mark.parametrize(("norm", "count"), [(6, 0), (6.01, 1)])
+def test_a_longer_training_raises_the_limit_by_its_square_root(norm: float, count: int) -> None:
+    others = {user: size._replace(trained=7) for user, size in sizes(*[1] * 19).items()}
+    assert len(RULE.outliers(others | {"alone": UpdateSize(norm, 20, 20, 16 * 7)}, rate=1)) == count
+
+
+@pytest.mark.parametrize(("own_examples", "accepted"), [(False, 20), (True, 19)])
+def test_the_only_user_with_many_mistakes_stays_if_the_gateway_has_counted_them(
+    own_examples: bool, accepted: int
+) -> None:
+    run = config(users=20).model_copy(update={"outlier_factor": 2})
+    round_ = Round(run, [HONEST[0]] * 20)
+    alone = submitted("u19", 3 * HONEST[0])
+    metrics = alone.metrics.model_copy(update={"trained_images": 140, "own_examples": own_examples})
+    round_.stream.events.pop()
+    round_.stream.add(alone.model_copy(update={"metrics": metrics}))
+    end = round_.read().decide(round_.stream.now)
+    assert isinstance(end, RoundClosed)
+    assert end.accepted == accepted
+
+
 def test_a_user_stays_whose_norm_has_not_fallen_with_the_others() -> None:
     rule = replace(RULE, earlier=RULE.earlier_after(sizes(*[1] * 20).values(), rate=0.1))
     assert not rule.outliers(sizes(*[0.01] * 19, 0.75), rate=0.05)
@@ -189,6 +222,27 @@ def test_twenty_sites_leave_out_a_hostile_one_and_keep_a_large_one() -> None:
     aggregation = round_.read()
     round_.close(aggregation)
     assert [rejection.user for rejection in aggregation.refusals()] == ["u0"]
+
+
+def test_a_site_cannot_hide_the_examples_that_its_updates_claim() -> None:
+    stream = Stream()
+    joined = UserJoined(run=RUN, user="u0", examples=100)
+    started = run_started(config(users=2).model_copy(update={"sites": ("u0", "u1")}))
+    again = joined.model_copy(update={"attempt": 2})
+    for data in started, joined, planned(2, 2), assigned("u0"), submitted("u0", examples=10**6), again:
+        stream.add(data)
+    assert build_report(RunView.of(stream.events), None).real_users[0].examples == 10**6
+
+
+def test_equal_weights_with_clipping_limit_a_site_that_claims_many_examples() -> None:
+    names = tuple(f"u{index}" for index in range(20))
+    run = config(users=20).model_copy(update={"sites": names, "equal_weights": True, "clip_to_median": 1.5})
+    round_ = Round(run, [-25 * HONEST[0], *[HONEST[0]] * 19], [10**6, *[10] * 19])
+    aggregation = round_.read()
+    round_.close(aggregation)
+    round_.add(aggregation)
+    model = np.frombuffer(round_.bits(aggregation), np.float32)
+    np.testing.assert_allclose(model - BASE, (19 - 1.5) / 20 * HONEST[0], atol=1e-6)
 
 
 @pytest.mark.parametrize(("users", "decision"), [(10, RoundClosed), (9, RoundFailed)])
@@ -220,6 +274,38 @@ def test_a_forged_update_is_left_out_whatever_its_factor_and_the_run_replays() -
     assert not flipped.replay().differences
     undefended = simulate_twenty(attack="sign-flip,users=0.05,strength=25", outlier_factor=0)
     assert flipped.report().rounds[-1].accuracy > undefended.report().rounds[-1].accuracy + 0.1
+
+
+@pytest.fixture(scope="module")
+def attacked() -> fedbus.Simulation:
+    """A round in which one user of 20 sends its update times -25."""
+    return simulate_twenty(attack="sign-flip,users=0.05,strength=25", rounds=1, updates=True)
+
+
+def test_events_and_reports_name_a_forged_update_that_is_left_out(attacked: fedbus.Simulation) -> None:
+    run = attacked.recording
+    (attacker,) = run.view.started.attackers
+    (model,) = [event.data for event in run.events() if isinstance(event.data, ModelPublished)]
+    assert (model.updates, model.examples < 600, len(model.outliers)) == (19, True, 1)
+    assert "19/20" in model_rows(run.report(), str)[-1]
+    assert f"left out in 1 round, first in round 1 that of {attacker} " in results_in_words(run.report())[0]
+    assert list(run.what_if(attack="noise,users=0.1").updates) == [18]
+
+
+@pytest.mark.parametrize(("outliers", "is_valid"), [((), True), ((1,), False)])
+def test_a_replay_checks_forged_outliers_unless_an_earlier_version_has_not_recorded_them(
+    attacked: fedbus.Simulation, outliers: tuple[int, ...], is_valid: bool, tmp_path: Path
+) -> None:
+    changes = {"outliers": outliers, "updates": 20, "examples": 600}
+    attacked.record(tmp_path / "run.jsonl")
+    recording = load_recording(tmp_path / "run.jsonl")
+    events = list(recording.events)
+    for index, stored in enumerate(events):
+        if isinstance(data := stored.event.data, ModelPublished):
+            event = stored.event.model_copy(update={"data": data.model_copy(update=changes)})
+            events[index] = replace(stored, event=event)
+    assert (not replay_run(events, recording.objects).differences) == is_valid
+    assert (not problems_of(events, dict(recording.objects))) == is_valid
 
 
 def train_with_factor(factor: float, parameters: Vector, task: UserTask) -> Vector:
