@@ -3,7 +3,8 @@
 Start with `dataset.py`, the stored form. The other files follow the way from a source to a run:
 
 - Preparing: `preparing/` converts a source into examples. It uses the readers in `formats/`, and `tables/` and
-  `images/`. `examples.py` holds the result, `splits.py` holds out a part of it, and `checks/` looks for faults.
+  `images/`. `examples.py` holds the result, `splits.py` holds out a part of it, `halves.py` divides that part, and
+  `checks/` looks for faults.
 - Classes and tokens: `class_names.py`, `class_descriptions.py`, `catch_all.py` and `tokens.py`.
 - Simulated users: `partition.py` divides a dataset among them, and `user_dataset.py` encodes their shards.
 - Sites: `sites/` reads and summarises data that the server never gets.
