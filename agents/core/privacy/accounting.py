@@ -26,8 +26,6 @@ from fedbus.agents.core.schemas.visitors import VISITOR_ROUNDS
 
 LARGEST_USEFUL_EPSILON = 10.0
 """Messages describe a larger ε as too weak for a formal guarantee."""
-_VISITED_ROUNDS = 100
-"""Rounds within which a run with visitors should learn in spite of its noise."""
 _FAST_USERS = 2
 """The budget of an asynchronous run lets users take part so many times as often as the average."""
 
@@ -136,12 +134,13 @@ def is_within(epsilon: float, delta: float, noise: float, participations: int) -
 def noise_share(config: RunConfig, parameters: int) -> float:
     """Return the L2 norm of all noise of a protected run, divided by how far its users can move the model at most.
 
-    Near or above 1, the noise drowns what the model can learn. Only the rounds count that the users can fill before
-    they reach ``max_participations``. New visitors keep coming, so their run is judged by its first rounds.
+    Well above 1, the noise drowns what the model can learn. Only the rounds count that the users can fill before they
+    reach ``max_participations``. A run with visitors is judged by a single round: pages use the model of each, and its
+    noise goes on when there is little left to learn.
     """
     terms = terms_of(config)
     if config.population.keeps_coming:
-        possible_rounds = _VISITED_ROUNDS
+        possible_rounds = 1
     else:
         possible_rounds = terms.max_participations * config.users // config.round_updates
     rounds = min(config.rounds, max(1, possible_rounds))

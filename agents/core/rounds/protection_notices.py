@@ -29,10 +29,10 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
 
-WARNED_NOISE_SHARE = 1.0
-"""A run gets a warning above this ``noise_share``."""
-REFUSED_NOISE_SHARE = 3.0
-"""Above this ``noise_share``, a run would most likely spend its users' budget for nothing, so it needs ``--force``."""
+MAX_NOISE_SHARE = 2.0
+"""Above this ``noise_share``, a run would spend its users' budget for little or nothing, so it needs ``--force``.
+
+In ``experiments/privacy.toml``, a share of 1.8 costs a fifth of what the model learns, and one of 2.7 two thirds."""
 
 
 class NoiseTooStrongError(FedbusError):
@@ -82,16 +82,14 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
             hint="train fewer parameters, or raise FEDBUS_GATEWAY_MAX_UPLOAD_BYTES",
         )
     share = noise_share(config, parameters)
-    if share > REFUSED_NOISE_SHARE and not config.protection.force:
+    if share > MAX_NOISE_SHARE and not config.protection.force:
         raise NoiseTooStrongError(
             f"the model is unlikely to learn: {_noise_in_words(config, share)}",
             hint=f"use {_remedies(config, parameters, share)}; `protection.force=true` starts it anyway",
         )
 
 
-def protection_notices(
-    config: RunConfig, parameters: int, *, is_simulated: bool, earlier: RunConfig | None = None
-) -> list[Notice]:
+def protection_notices(config: RunConfig, *, is_simulated: bool, earlier: RunConfig | None = None) -> list[Notice]:
     """Return what a run promises, and its weaknesses. The run has passed ``check_protected_start``.
 
     Args:
@@ -107,7 +105,7 @@ def protection_notices(
         notices.append(Notice("Simulated privacy, no protection: masks and noise follow from the seed."))
     else:
         notices += _trust(config, terms)
-    return notices + [Notice(text, is_warning=True) for text in _weaknesses(config, terms, parameters, earlier)]
+    return notices + [Notice(text, is_warning=True) for text in _weaknesses(config, terms, earlier)]
 
 
 def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
@@ -178,8 +176,8 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
         )
 
 
-def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunConfig | None) -> Iterator[str]:
-    """Yield the warnings about settings that weaken the promise or the model."""
+def _weaknesses(config: RunConfig, terms: Terms, earlier: RunConfig | None) -> Iterator[str]:
+    """Yield the warnings about settings that weaken the promise or end the run early."""
     if not config.population.keeps_coming and (last := _last_round(config, terms)) < config.rounds:
         stragglers = config.training.stragglers
         drops_users = stragglers is not None and stragglers.drop
@@ -219,10 +217,6 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
         yield f"This run spends a new budget. With all rounds of the earlier run, the two have ε = {total:g} together."
     elif earlier is not None:
         yield "The promise does not cover what the earlier run and its models reveal without differential privacy."
-    if (share := noise_share(config, parameters)) > WARNED_NOISE_SHARE:
-        yield (
-            f"The model may hardly learn: {_noise_in_words(config, share)}. Use {_remedies(config, parameters, share)}."
-        )
 
 
 def _last_round(config: RunConfig, terms: Terms) -> int:
@@ -233,10 +227,10 @@ def _last_round(config: RunConfig, terms: Terms) -> int:
 
 
 def _useful_epsilon(config: RunConfig, share: float) -> int | None:
-    """Return a whole ε with which the run gets no warning about its noise, or None if it is too large for a promise."""
+    """Return a whole ε with which the run can bear its noise, or None if it is too large for a promise."""
     terms = terms_of(config)
     # The noise share is proportional to the noise multiplier.
-    bearable_noise = terms.noise / terms.sensitivity * WARNED_NOISE_SHARE / share
+    bearable_noise = terms.noise / terms.sensitivity * MAX_NOISE_SHARE / share
     epsilon = epsilon_of(bearable_noise, terms.max_participations, terms.delta)
     return math.ceil(epsilon) if epsilon <= LARGEST_USEFUL_EPSILON else None
 
@@ -249,10 +243,11 @@ def _noise_in_words(config: RunConfig, share: float) -> str:
 
 
 def _remedies(config: RunConfig, parameters: int, share: float) -> str:
-    """Return the changes that each remove the warning about the noise."""
+    """Return the changes that each let the run bear its noise."""
     # The noise share falls in proportion to the users, and grows with the square root of the parameters.
-    excess = share / WARNED_NOISE_SHARE
-    users = number_of(math.ceil(config.users * excess), "users", commas=False)
+    excess = share / MAX_NOISE_SHARE
+    needed = max(math.ceil(config.users * excess), terms_of(config).min_users)
+    users = number_of(needed, "users", commas=False)
     if config.population.keeps_coming:
         users += f" in a round (`{population_of(config).size_setting}`)"
     if config.asynchronous is not None and config.asynchronous.buffer:

@@ -43,8 +43,9 @@ class PublicPages:
             AccessRefusedError: the token opens an open run without a defence (``token``), or a run cannot be read.
         """
         async with self._judging:
-            while unjudged := [run for run in self._opened_by(grant) if run not in self._missing]:
-                await self._judge(self._starts[unjudged[0]])
+            # Further runs can start while one is judged.
+            while unjudged := set(self._opened_by(grant)).difference(self._missing):
+                await self._judge(self._starts[unjudged.pop()])
         for run in self._opened_by(grant):
             if defence := self._missing[run]:
                 remedy = f"a run {defence}" if grant.run else "a token for one run that has a defence"
@@ -53,7 +54,8 @@ class PublicPages:
                 )
 
     def _opened_by(self, grant: Grant) -> list[str]:
-        return [run for run in self._runs.open_names if run in self._starts and grant.opens(run)]
+        opened = filter(grant.opens, self._runs.open_names)
+        return [run for run in opened if run in self._starts]
 
     async def _judge(self, started: RunStarted) -> None:
         try:

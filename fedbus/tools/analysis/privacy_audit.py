@@ -28,7 +28,7 @@ from fedbus.agents.core.privacy.audit import Audit, AuditTarget, Evidence, audit
 from fedbus.agents.core.privacy.masks import deviation, key_stream, to_integers
 from fedbus.agents.core.privacy.noise import discrete_gaussian
 from fedbus.agents.core.privacy.reconstruction import first_layer
-from fedbus.agents.core.rounds.protection_notices import WARNED_NOISE_SHARE
+from fedbus.agents.core.rounds.protection_notices import MAX_NOISE_SHARE
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.unmasking import MaskedSum
 from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, RunStarted, TaskAssigned, UpdateSubmitted
@@ -254,7 +254,7 @@ class _Reader:
         else:
             single = AuditTarget("From the plain update", "recorded", upload)
             total, noisy, protection, notes = await self._computed_sums(noise)
-        if noisy.values is not None and self._noise_share(noise) > WARNED_NOISE_SHARE:
+        if noisy.values is not None and self._noise_share(noise) > MAX_NOISE_SHARE:
             notes.append("With so few users, this noise also hinders the model's learning. More users would help.")
         if len(scored) < len(labels):
             notes.append(f"Only the first {len(scored)} of the user's {len(labels)} labelled images are scored.")

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.rounds.protection_notices import Notice, protection_notices
-from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.wording import some_of
 from fedbus.tools.run_control.data_findings import doubtful_findings
 from fedbus.tools.run_control.data_notices import data_notices
@@ -22,13 +21,9 @@ if TYPE_CHECKING:
 def notices_of(runs: Sequence[ExperimentRun]) -> list[Notice]:
     """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
     runs_by_label = {run.label: run for run in runs}
-    # A model without an ONNX graph, such as one of the user's own code, has no known size yet. It counts as 0.
-    models = {run.sources.artifacts for run in runs if run.config.has_graph}
-    parameters = {folder: load_manifest(folder, verify=False).trainable_count for folder in models}
     of_protection = {}
     for label, run in runs_by_label.items():
-        model_size = parameters.get(run.sources.artifacts, 0)
-        if notices := protection_notices(run.config, model_size, is_simulated=True):
+        if notices := protection_notices(run.config, is_simulated=True):
             of_protection[label] = notices
     of_data = {label: data_notices(run.config, run.sources) for label, run in runs_by_label.items()}
     return [*_merged(of_data), *_merged(of_protection)]

@@ -71,7 +71,7 @@ async def start_notices(
         notices += [DataNotice(text, is_warning=True) for text in statistics_warnings(config, manifest)]
     if not is_simulated:
         notices += storage_notices(config, parameters, objects)
-    return notices + protection_notices(config, parameters, is_simulated=is_simulated, earlier=run.earlier)
+    return notices + protection_notices(config, is_simulated=is_simulated, earlier=run.earlier)
 
 
 async def _manifest_of(sources: AnySources, objects: Objects | None) -> ArtifactManifest | None:

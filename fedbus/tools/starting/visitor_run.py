@@ -12,7 +12,8 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.rounds.protected_settings import PROTECTION
+from fedbus.agents.core.rounds.protected_settings import PROTECTION, fewest_users
+from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.draft import Draft
@@ -30,7 +31,7 @@ from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import number_of, some_of
 from fedbus.tools.run_control.data_checks import DataMismatchError, check_fit, check_labelled
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
-from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check, sources_in
+from fedbus.tools.run_control.resolving import PreparedRun, resolve, resolve_and_check, sources_in
 from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.starting.labelled_files import read_labelled
@@ -61,8 +62,8 @@ class RunWithVisitors(RunKind):
         """Return the run, after building its model and converting the operator's examples."""
         _check_request(request)
         if not allows_class_sums(request):
-            # Validate the settings once before the slow build, without the two tables that depend on the model.
-            trial = _with_defaults(request).draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS)
+            # Validate the settings once before the slow build, without the tables that depend on the model.
+            trial = _with_defaults(request).draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS, PROTECTION)
             resolve_and_check(trial, request.folder, request.origin)
 
         artifacts = _artifacts(request, self._listener)
@@ -73,6 +74,10 @@ class RunWithVisitors(RunKind):
         request = self._with_recommendations(request, artifacts)
         # Validate them again, with the built model as the only source.
         draft = request.draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(artifacts))
+        config = resolve(draft, Path(), request.origin).config
+        if config.round_updates < fewest_users(config) and not config.sends_sums:
+            # The noise usually needs more visitors than the masks, and its refusal names enough for both.
+            check_protected_start(config, manifest.trainable_count)
         run = resolve_and_check(draft, origin=request.origin)
 
         # For a table, a schema tells browsers how to encode their rows. Photos and texts need only the classes.

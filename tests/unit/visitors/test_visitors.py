@@ -11,8 +11,10 @@ import pytest
 import fedbus
 from benchmarks.visitors.rounds import Crowd, in_groups
 from fedbus.agents.core.client_protocol.places import network_of
+from fedbus.agents.core.rounds.protection_notices import NoiseTooStrongError, check_protected_start
 from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA, PACKAGES
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
 from fedbus.data.sites.schema_files import read_schema
@@ -45,6 +47,15 @@ def test_a_round_waits_through_any_number_of_deadlines_without_a_timer(clients):
 def test_protected_visitors_train_on_all_examples_so_that_their_time_reveals_no_errors():
     assert config_of().steps.select == "mismatched"
     assert config_of(visitors=100, protection=True).steps.select == "all"
+
+
+@pytest.mark.parametrize("visitors", [5, 10, 97])
+def test_too_few_protected_visitors_are_told_a_number_that_works(visitors):
+    parameters = load_manifest(DEFAULT_ARTIFACTS).trainable_count
+    with pytest.raises(NoiseTooStrongError) as refusal:
+        check_protected_start(config_of(visitors=visitors, protection=True), parameters)
+    assert refusal.value.hint.startswith("use 98 users in a round (`visitors.places`)")
+    check_protected_start(config_of(visitors=98, protection=True), parameters)
 
 
 def test_a_period_ends_only_with_the_quorum():

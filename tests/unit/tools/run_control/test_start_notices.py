@@ -15,8 +15,7 @@ from fedbus.agents.core.privacy.accounting import noise_share, terms_of
 from fedbus.agents.core.privacy.masks import MAX_PARAMETERS
 from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
 from fedbus.agents.core.rounds.protection_notices import (
-    REFUSED_NOISE_SHARE,
-    WARNED_NOISE_SHARE,
+    MAX_NOISE_SHARE,
     NoiseTooStrongError,
     check_protected_start,
     protection_notices,
@@ -53,8 +52,8 @@ def config(users: int = 1_000, rounds: int = 10, **protection: Any) -> RunConfig
     return resolve_settings(settings, Path()).config
 
 
-def warnings_of(run: RunConfig, parameters: int = PARAMETERS, earlier: RunConfig | None = None) -> str:
-    notices = protection_notices(run, parameters, is_simulated=True, earlier=earlier)
+def warnings_of(run: RunConfig, earlier: RunConfig | None = None) -> str:
+    notices = protection_notices(run, is_simulated=True, earlier=earlier)
     return "\n".join(notice.text for notice in notices if notice.is_warning)
 
 
@@ -65,7 +64,7 @@ def test_protection_alone_is_not_weak_and_is_refused_if_the_run_cannot_learn(rou
     assert warnings_of(run) == ""
     with pytest.raises(NoiseTooStrongError) as refusal:
         check_protected_start(config(10, rounds, enabled=True), PARAMETERS)
-    assert "57 users" in refusal.value.hint
+    assert "29 users" in refusal.value.hint
 
 
 def test_a_stored_run_without_a_budget_keeps_its_noise_when_it_is_continued() -> None:
@@ -76,7 +75,7 @@ def test_a_stored_run_without_a_budget_keeps_its_noise_when_it_is_continued() ->
 
 
 def test_a_sound_run_gets_its_terms_and_no_warning() -> None:
-    notices = protection_notices(config(epsilon=8, helpers=["own", "north"]), PARAMETERS, is_simulated=False)
+    notices = protection_notices(config(epsilon=8, helpers=["own", "north"]), is_simulated=False)
     text = "\n".join(notice.text for notice in notices)
     assert not any(notice.is_warning for notice in notices)
     for part in ("norm 0.3,", "helpers own, north", "at most 10 rounds", "δ = 1e-05", "somebody else runs north"):
@@ -85,7 +84,7 @@ def test_a_sound_run_gets_its_terms_and_no_warning() -> None:
 
 def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
     run = resolve_settings({"protection": {"epsilon": 8}}, Path()).config
-    live, simulated = (str(protection_notices(run, 10, is_simulated=flag)) for flag in (False, True))
+    live, simulated = (str(protection_notices(run, is_simulated=flag)) for flag in (False, True))
     for part in ("The operator can unmask them", "`training.train_on=all`", "hostile client"):
         assert part in live
         assert part not in simulated
@@ -119,32 +118,29 @@ def test_the_announced_last_round_is_the_last_one() -> None:
     )
 
 
-def test_thirty_users_have_no_useful_promise() -> None:
-    assert "with 30 users there is often no useful promise" in warnings_of(config(30, epsilon=8))
+def test_thirty_users_have_no_useful_promise_with_two_helpers() -> None:
+    with pytest.raises(NoiseTooStrongError, match="with 30 users there is often no useful promise"):
+        check_protected_start(config(30, epsilon=8, helpers=["own", "north"]), PARAMETERS)
 
 
-def test_each_remedy_removes_the_warning() -> None:
-    found = re.search(
-        r"Use (\d+) users, or `protection.epsilon=(\d+)`, or a model with ([\d,]+)", warnings_of(config(100, epsilon=1))
-    )
+def test_each_remedy_lets_the_run_start() -> None:
+    with pytest.raises(NoiseTooStrongError) as refusal:
+        check_protected_start(config(100, epsilon=1), PARAMETERS)
+    found = re.search(r"use (\d+) users, or `protection.epsilon=(\d+)`, or a model with ([\d,]+)", refusal.value.hint)
     assert found
     users, epsilon, parameters = (int(number.replace(",", "")) for number in found.groups())
-    assert not warnings_of(config(users, epsilon=1))
-    assert not warnings_of(config(100, epsilon=epsilon))
-    assert not warnings_of(config(100, epsilon=1), parameters)
+    check_protected_start(config(users, epsilon=1), PARAMETERS)
+    check_protected_start(config(100, epsilon=epsilon), PARAMETERS)
+    check_protected_start(config(100, epsilon=1), parameters)
 
 
-def test_the_limits_of_the_noise() -> None:
+def test_the_limit_of_the_noise() -> None:
     run = config(100, epsilon=1)
-    warned, refused = (
-        math.floor((limit / noise_share(run, 1)) ** 2) for limit in (WARNED_NOISE_SHARE, REFUSED_NOISE_SHARE)
-    )
-    assert not warnings_of(run, warned)
-    assert "hardly learn" in warnings_of(run, warned + 1)
-    check_protected_start(run, refused)
+    most = math.floor((MAX_NOISE_SHARE / noise_share(run, 1)) ** 2)
+    check_protected_start(run, most)
     with pytest.raises(NoiseTooStrongError, match="unlikely to learn"):
-        check_protected_start(run, refused + 1)
-    check_protected_start(config(100, epsilon=1, force=True), refused + 1)
+        check_protected_start(run, most + 1)
+    check_protected_start(config(100, epsilon=1, force=True), most + 1)
 
 
 def test_the_limits_of_the_model() -> None:
