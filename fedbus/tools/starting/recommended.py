@@ -20,6 +20,7 @@ from fedbus.agents.core.strategies.fedavg import Anchored, FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest, load_manifest
+from fedbus.tools.run_control.parsing import with_masks_expanded
 
 ENCODING = "topk:0.04"
 """Sends the 4 % of an update that change most. A user changes few of ImageNet's classes (docs/browsers/vit.md)."""
@@ -72,7 +73,7 @@ def recommended_settings(chosen: Draft, artifacts: Path) -> list[Recommendation]
     if not _knows_imagenet(manifest):
         return []
     # With secure aggregation, the server sees only the sum of the updates, but whitening needs each of them.
-    if chosen.is_on(PROTECTION):
+    if _is_protected(chosen):
         return list(_strategy(chosen, Anchored.NAME))
     if _allows_whitening(chosen):
         return [*_strategy(chosen, Whitened.NAME), *_whitening(chosen), *_savings(chosen, manifest, _FASTEST)]
@@ -85,7 +86,7 @@ def recommended_for_visitors(chosen: Draft, artifacts: Path) -> list[Recommendat
     """Return recommendations that keep the strategy. With the few examples of a round, FedAvg learns the most."""
     manifest = load_manifest(artifacts, verify=False)
     has_other_strategy = chosen.get(fields.STRATEGY) not in (None, Whitened.NAME)
-    if has_other_strategy or chosen.is_on(PROTECTION) or not _knows_imagenet(manifest):
+    if has_other_strategy or _is_protected(chosen) or not _knows_imagenet(manifest):
         return []
     return list(_savings(chosen, manifest, _FAST))
 
@@ -93,6 +94,10 @@ def recommended_for_visitors(chosen: Draft, artifacts: Path) -> list[Recommendat
 def _knows_imagenet(manifest: ArtifactManifest) -> bool:
     """Return whether the model trains only a linear head, which has learned as many classes as ImageNet has."""
     return not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
+
+
+def _is_protected(chosen: Draft) -> bool:
+    return with_masks_expanded(chosen).is_on(PROTECTION)
 
 
 def _allows_whitening(chosen: Draft) -> bool:

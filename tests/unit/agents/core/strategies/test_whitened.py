@@ -163,6 +163,7 @@ def test_it_is_the_default_for_heads_that_know_imagenet(tmp_path, manifest, expe
         ({"training": {"augmentations": 0}}, {"encoding": f"{ENCODING}/768", "augmentations": 0}),
         ({"strategy": "median"}, None),
         ({"protection": {"epsilon": 8}}, None),
+        ({"masked": True}, None),
     ],
 )
 def test_the_demo_adds_small_updates_and_cheap_copies_unless_told_otherwise(tmp_path, given, training):
