@@ -51,7 +51,7 @@ async def test_a_second_process_is_refused_at_every_gateway_until_the_first_is_s
     first.process.send_signal(signal.SIGKILL)
 
 
-async def test_the_operator_is_told_what_a_restore_has_undone(shell: Shell) -> None:
+async def test_after_a_restore_tokens_are_revoked_again_and_undone_erasures_are_named(shell: Shell) -> None:
     federation = await Federation.of(shell, "bern", "lyon")
     token = id_of((await shell.run("token", "create", "--role", "research", "--name", "ada")).split()[0])
     await shell.run("run", "start", "--name", "old", "--users", "1")
@@ -59,21 +59,25 @@ async def test_the_operator_is_told_what_a_restore_has_undone(shell: Shell) -> N
     await federation.up.stop()
     store, backup = shell.folder / ".fedbus", shell.folder / "backup"
     shutil.copytree(store, backup)
-    commands = (f"token revoke {token}", "site revoke bern", "site withdraw lyon --yes", "run delete old --yes")
+    erasures = ("site withdraw lyon --yes", "run delete old --yes")
 
-    async def remove_all() -> None:
+    async def remove(*commands: str) -> None:
         for command in commands:
             await shell.run(*command.split())
         assert "restore" not in await shell.run("token", "list")
 
     broker = await shell.start("broker", "--nats-port", "0")
     await broker.says("NATS on")
-    await remove_all()
+    await remove(f"token revoke {token}", "site revoke bern", *erasures)
     await broker.stop()
     shutil.rmtree(store)
     backup.rename(store)
     up = await shell.start(*UP)
     await up.says("Start a run")
-    for command in commands:
+    valid_tokens = await shell.run("token", "list")
+    assert token not in valid_tokens
+    assert "bern" not in valid_tokens
+    assert "revoke" not in up.said
+    for command in erasures:
         assert f"fedbus {command.removesuffix(' --yes')} " in up.said
-    await remove_all()
+    await remove(*erasures)

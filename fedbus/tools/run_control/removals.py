@@ -2,7 +2,8 @@
 
 A restore of the broker's store brings tokens, sites' data and runs back, and also resets its audit trail. So each
 command that removes them leaves a note in the operator's home folder, and ``restore_warning`` compares the notes with
-the broker.
+the broker. ``fedbus up`` repeats the revocations itself.
+It erases nothing, because a restore may be meant to undo an erasure.
 
 One file serves all brokers of an operator. To tell which broker a note concerns, it has an *anchor*: the random ID of a
 token or an event, which exists only on that broker.
@@ -54,6 +55,15 @@ def note_removal(removal: RemovalNote) -> None:
             os.fsync(file.fileno())
     except OSError as error:
         log.warning("cannot write %s (%s); remember to repeat this command after a restore", path, error.strerror)
+
+
+async def restored_tokens(bus: Bus) -> list[str]:
+    """Return the IDs of the tokens that were revoked, and that a restore has made valid again."""
+    revoked = {removal.anchor for removal in _noted() if removal.entry.action == "revoked"}
+    if not revoked:
+        return []
+    now = datetime.now(UTC)
+    return [token.id for token in await bus.tokens.all() if token.id in revoked and not token.ended(now)]
 
 
 async def restore_warning(bus: Bus) -> str:

@@ -40,6 +40,8 @@ from fedbus.tools.cli.shared.console import console, print_notice
 from fedbus.tools.cli.shared.interruption import until_interrupted
 from fedbus.tools.cli.shared.shared_options import Clients, DashboardHost, Store, Threads
 from fedbus.tools.cli.watching.stall_monitor import report_stalled_runs
+from fedbus.tools.run_control.accountability import revoke_token
+from fedbus.tools.run_control.removals import restored_tokens
 from fedbus.tools.system import AGENTS
 from fedbus.tools.system.chromium import check_clients
 from fedbus.tools.system.client_mix import ClientMix
@@ -189,6 +191,8 @@ async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, thre
         _print_addresses(system)
         _warn_of_other_login(system.connection, system.store)
         async with Bus.connect(system.connection.settings(), name="up") as bus:
+            for token in await restored_tokens(bus):
+                await revoke_token(bus, token)
             await warn_of_restore(bus)
         console.print(
             f"Start a run in another terminal: {_start_command(system.store)}    Stop with Ctrl-C.", soft_wrap=True
