@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.rounds.kinds import population_of
-from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.criterion import AUTO, AUTO_NAME, Criterion, auto_merit
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -72,7 +72,8 @@ class StopRule:
         # their score on all held-out examples counts.
         if not (halves or sites):
             return
-        value = self._criterion.value(halves.selection if halves else score)
+        deciding = halves.selection if halves else score
+        value = auto_merit(deciding) if self._is_auto else self._criterion.value(deciding)
         if value is None:
             return
         best = self._gains.get(sites)
@@ -82,12 +83,18 @@ class StopRule:
             self._gains[sites] = best._replace(rounds_since=best.rounds_since + 1)
 
     @property
-    def _criterion(self) -> Criterion:
+    def _best_by(self) -> str:
         # If sites run their own training code, only they know which measures exist. So their evaluation names the one
         # that decides.
-        if self._latest and self._latest.users:
-            return Criterion.parse(self._latest.best_by)
-        return self.config.criterion
+        return self._latest.best_by if self._latest and self._latest.users else self.config.best_by
+
+    @property
+    def _criterion(self) -> Criterion:
+        return Criterion.parse(self._best_by)
+
+    @property
+    def _is_auto(self) -> bool:
+        return self._best_by == AUTO
 
     @property
     def _examples(self) -> str:
@@ -176,4 +183,6 @@ class StopRule:
     @property
     def _name(self) -> str:
         """The name of the deciding measure, in which R² replaces the accuracy for a regression."""
+        if self._is_auto:
+            return AUTO_NAME
         return self._criterion.metric(traits_of(self.config.kind).metric).name

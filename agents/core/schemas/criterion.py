@@ -1,7 +1,7 @@
 """The criterion that selects a run's best round and stops a run early: its setting ``best_by``.
 
 It is a declared measure (``f1``), such a measure for one class (``recall:fraud``), or a mean that own code returns,
-with the direction that is better (``min:rmse``).
+with the direction that is better (``min:rmse``). It can also be ``AUTO``.
 """
 
 from __future__ import annotations
@@ -11,10 +11,21 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, NAME_PATTERN, Measure, ModelFigures, named_measure
+from fedbus.agents.core.schemas.measures import (
+    ACCURACY,
+    LOSS,
+    MEASURES,
+    NAME_PATTERN,
+    Measure,
+    ModelFigures,
+    named_measure,
+)
 from fedbus.data.wording import some_of
 
 DEFAULT_CRITERION = ACCURACY.key
+AUTO = "auto"
+"""Stands for the accuracy in all displays, but ``auto_merit`` compares the rounds."""
+AUTO_NAME = "AUC minus loss"
 CLASS_MEASURES = {key: measure.name for key, measure in MEASURES.items() if measure.is_per_class}
 """The measures that each class has, and their names in texts."""
 CRITERIA = tuple(key for key, measure in MEASURES.items() if measure.is_criterion)
@@ -37,6 +48,21 @@ def usual_name(name: str) -> str:
     return name
 
 
+def auto_merit(score: ModelFigures) -> float:
+    """Return the AUC minus the loss, which compares models fairly if classes are imbalanced.
+
+    The accuracy is then nearly that of a guess in all rounds. The loss alone can prefer an early model that only knows
+    the sizes of the classes, and the AUC alone one that ranks well but has all probabilities wrong.
+    """
+    loss = LOSS.of(score)
+    return float("-inf") if loss is None else (score.auc or 0.0) - loss
+
+
+def normal_spelling(text: str) -> str:
+    """Return a value of ``best_by`` as it is stored. Raise ValueError if it is invalid."""
+    return AUTO if text.lower() == AUTO else str(Criterion.parse(text))
+
+
 class Criterion(NamedTuple):
     """A measure, and the class to which it applies. Without a class, ``CLASS_MEASURES`` are means over the classes.
 
@@ -57,6 +83,8 @@ class Criterion(NamedTuple):
         Raises:
             ValueError: the measure is unknown, or has no value for a class.
         """
+        if text == AUTO:
+            return cls()
         written, colon, name = text.partition(":")
         first = written.lower()
         if first in DIRECTIONS and re.fullmatch(NAME_PATTERN, name):

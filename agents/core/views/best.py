@@ -15,7 +15,7 @@ import math
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.criterion import AUTO, Criterion, auto_merit
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.measures import LOSS
 from fedbus.agents.core.schemas.results import Halves, Score
@@ -39,6 +39,7 @@ class ScoredRound(NamedTuple):
         is_step: whether the round is an iteration of Newton's method for a statistical model. Only the converged model
             is a result there, so the latest iteration is the best, whatever its score is.
         examples: the number of examples behind ``score``.
+        is_auto: whether ``auto_merit`` decides in place of the criterion.
     """
 
     round: int
@@ -48,6 +49,11 @@ class ScoredRound(NamedTuple):
     users: tuple[str, ...] = ()
     is_step: bool = False
     examples: int = 0
+    is_auto: bool = False
+
+    def merit(self, score: Score) -> float:
+        """Return the number by which the run compares a score with those of other rounds. Higher is better."""
+        return auto_merit(score) if self.is_auto else self.criterion.merit(score)
 
     @property
     def name(self) -> str:
@@ -100,7 +106,8 @@ def comparable_rounds(scored: Iterable[ScoredRound]) -> list[ScoredRound]:
         return []
     newest = max(rounds, key=lambda entry: entry.round)
     # With own code, the criterion follows from the metrics that it returns, and can change between rounds.
-    return [entry._replace(criterion=newest.criterion) for entry in rounds if entry.users == newest.users]
+    comparable = (entry for entry in rounds if entry.users == newest.users)
+    return [entry._replace(criterion=newest.criterion, is_auto=newest.is_auto) for entry in comparable]
 
 
 def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
@@ -134,7 +141,7 @@ def _order(entry: ScoredRound) -> tuple[float, float, int]:
         # An iteration of a regression beats the base model, and a later iteration beats an earlier one.
         return -math.inf, -entry.round, entry.round
     score = entry.halves.selection if entry.halves else entry.score
-    return -entry.criterion.merit(score), LOSS.of(score) or 0.0, entry.round
+    return -entry.merit(score), LOSS.of(score) or 0.0, entry.round
 
 
 def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
@@ -147,7 +154,10 @@ def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
     # Only the evaluations of a fitted regression have a calibration.
     is_step = evaluated.calibration is not None
     base_users = () if evaluated.round else evaluated.users
-    base = ScoredRound(0, evaluated.base, evaluated.base_halves, criterion, base_users, examples=evaluated.images)
+    is_auto = evaluated.best_by == AUTO
+    base = ScoredRound(
+        0, evaluated.base, evaluated.base_halves, criterion, base_users, examples=evaluated.images, is_auto=is_auto
+    )
     updated = base._replace(
         round=evaluated.round,
         score=evaluated.updated,

@@ -5,7 +5,7 @@
  */
 import type { Halves, Score } from '../schemas/generated/events';
 import { hasBestRound } from './contents';
-import { merit } from './criterion';
+import { autoMerit, merit } from './criterion';
 import type { RunView } from './run_view';
 
 /** An evaluated model. */
@@ -59,8 +59,8 @@ export function bestRound(view: RunView): ScoredRound | null {
     candidates = candidates.map((candidate) => ({ ...candidate, halves: null }));
   }
   const selection = ({ halves, score }: ScoredRound): Score => halves?.selection ?? score;
-  const bestFirst = (a: Score, b: Score): number =>
-    merit(b, view.best_by) - merit(a, view.best_by) || merit(b, 'loss') - merit(a, 'loss');
+  const deciding = (score: Score): number => (view.is_auto ? autoMerit(score) : merit(score, view.best_by));
+  const bestFirst = (a: Score, b: Score): number => deciding(b) - deciding(a) || merit(b, 'loss') - merit(a, 'loss');
   candidates.sort((a, b) => bestFirst(selection(a), selection(b)));
   return candidates[0] ?? null;
 }

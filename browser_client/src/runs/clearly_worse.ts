@@ -6,7 +6,7 @@
  * agents/core/views/clearly_worse.py.
  */
 import { STANDARD_ERRORS } from '../schemas/generated/results';
-import { isMoreBetter } from './criterion';
+import { isMoreBetter, shownCriterion } from './criterion';
 import type { DataOf } from './entry';
 
 /**
@@ -15,7 +15,7 @@ import type { DataOf } from './entry';
  * requires.
  */
 export function decidingCriterion({ base, best_by }: DataOf<'fedbus.model.evaluated'>): string {
-  return base.mean_absolute_error === null ? best_by : 'loss';
+  return base.mean_absolute_error === null ? shownCriterion(best_by) : 'loss';
 }
 
 /** Return the lowest merit that is not clearly worse than `best`, which was measured on so many examples. */

@@ -80,6 +80,15 @@ function usualName(name: string): string {
   return /^(log_?)?loss$/.test(measure) ? 'loss' : name;
 }
 
+/** The value of `best_by` that stands for the accuracy in all displays, while `autoMerit` compares the rounds. */
+export const AUTO = 'auto';
+
+/** Return the criterion that displays use for a value of `best_by`. */
+export const shownCriterion = (best_by: string): string => (best_by === AUTO ? DEFAULT_CRITERION : best_by);
+
+/** Return the AUC minus the loss. */
+export const autoMerit = (score: Score): number => (score.auc ?? 0) + merit(score, 'loss');
+
 /** Return a number that is higher for a better score. It is minus infinity for a score without the value. */
 export function merit(score: Score, best_by: string): number {
   const value = valueIn(score, best_by, best_by);

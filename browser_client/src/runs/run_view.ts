@@ -12,6 +12,7 @@ import { type Halves, Progress, RUN_STATUSES, type Score, type Simulated } from 
 import { DEFAULT_CRITERION } from '../schemas/generated/results';
 import { BEFORE_START, contentsOf, hasUserPredictions, type RunContents } from './contents';
 import { RunCost } from './cost';
+import { AUTO, shownCriterion } from './criterion';
 import type { DataOf, KnownEvent, RoundEvent } from './entry';
 import { joinHelper, newProtection, type Protection } from './protection';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
@@ -46,6 +47,8 @@ export interface RunView {
   rounds_planned: number;
   /** The criterion that selects the best round. */
   best_by: string;
+  /** Whether `autoMerit` selects it instead. */
+  is_auto: boolean;
   /** Whether that criterion can complete the run before its last round. */
   has_stop_rule: boolean;
   /** How the run was simulated, or null if real clients trained it. */
@@ -89,6 +92,7 @@ export function newRunView(run: string): RunView {
     users: 0,
     rounds_planned: 0,
     best_by: DEFAULT_CRITERION,
+    is_auto: false,
     has_stop_rule: false,
     simulated: null,
     attack: null,
@@ -209,7 +213,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       if (event.data.users.length > 0) view.pooled.set(event.data.round, event.data.users);
       // Sites (`users`) and custom training code (`by_code`) may not report the run's criterion. The evaluation then
       // names the loss as the criterion that decides instead.
-      if (event.data.users.length > 0 || event.data.by_code) view.best_by = event.data.best_by;
+      if (event.data.users.length > 0 || event.data.by_code) setCriterion(view, event.data.best_by);
       // Every evaluation repeats the score of the base model. That of round 0 is about this model alone.
       if (view.base === null) {
         view.base = event.data.base;
@@ -222,10 +226,15 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
   }
 }
 
+function setCriterion(view: RunView, best_by: string): void {
+  view.best_by = shownCriterion(best_by);
+  view.is_auto = best_by === AUTO;
+}
+
 function applyStart(view: RunView, started: DataOf<'fedbus.run.started'>, time: string): void {
   const { users, config, simulated, attackers } = started;
   Object.assign(view, { users, simulated, rounds_planned: config.rounds, kind: config.kind, started_at: time });
-  view.best_by = config.best_by;
+  setCriterion(view, config.best_by);
   // The run can stop after some rounds without improvement, or at a target score.
   view.has_stop_rule = config.stop_after !== null || config.stop_at !== null;
   view.attack = config.attack?.kind ?? null;

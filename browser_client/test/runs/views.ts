@@ -71,7 +71,18 @@ export function runJson(view: RunView): object {
   const shown = shownModel(view);
   const latest = scoredRounds(view).at(-1);
   return {
-    ...without(view, 'router', 'simulated', 'attack', 'attackers', 'base_halves', 'protection', 'real_users', 'pooled'),
+    ...without(
+      view,
+      'router',
+      'simulated',
+      'attack',
+      'attackers',
+      'base_halves',
+      'protection',
+      'real_users',
+      'pooled',
+      'is_auto',
+    ),
     ...(view.protection?.terms && {
       privacy: {
         epsilon: epsilonSoFar(view),

@@ -18,6 +18,7 @@ from fedbus.agents.core.rounds.kinds import learning_of
 from fedbus.agents.core.rounds.protected_settings import with_default_budget
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.criterion import AUTO
 from fedbus.agents.core.schemas.draft import Draft, SettingField
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, default_decay
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
@@ -120,6 +121,9 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
         draft = draft.changed(defaults)
         note = describe_defaults(manifest, defaults)
 
+    if draft.is_on(fields.STOP_AT) and draft.get(fields.BEST_BY) == AUTO:
+        # The target is an accuracy, so the result must be the round that has reached it.
+        draft = draft.without(fields.BEST_BY)
     config = with_default_budget(_validated(draft))
 
     # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, at

@@ -7,6 +7,7 @@ them does nothing if the request does not need it.
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -17,8 +18,10 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import default_augmentation
+from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.criterion import AUTO
 from fedbus.agents.core.schemas.draft import Draft, SettingField
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec, RunConfig
 from fedbus.agents.core.strategies.registry import create_strategy
@@ -44,7 +47,7 @@ from fedbus.tools.run_control.data_defaults import (
 )
 from fedbus.tools.run_control.default_model import ensure_artifacts
 from fedbus.tools.run_control.manifest_cache import manifest_in
-from fedbus.tools.run_control.resolving import resolve
+from fedbus.tools.run_control.resolving import resolve, sources_in
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.unused_examples import unused_in
 from fedbus.tools.starting.own_classes import own_classes
@@ -52,6 +55,9 @@ from fedbus.tools.starting.photo_labels import check_labels, label_held_out
 from fedbus.tools.starting.raw_sources import is_raw, may_have_photos, prepare_raw
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.workspace import Workspace
+
+IMBALANCE = 2
+"""Classes are imbalanced if the largest has more than this multiple of the smallest one's examples."""
 
 
 class _Conversion(NamedTuple):
@@ -244,6 +250,21 @@ class ServerData:
                 "prepare the data with --split within-users"
             )
         return asked._replace(users=users)
+
+
+def with_criterion(request: RunRequest) -> RunRequest:
+    """Let ``AUTO`` choose the best round by default, if the labels of the training data are imbalanced."""
+    draft = request.draft
+    folder = sources_in(draft, request.folder).users
+    # A labeller's labels are not known yet.
+    if _has_labeller(draft) or not (folder / MANIFEST_NAME).is_file():
+        return request
+    dataset = manifest_in(folder)
+    if dataset.has_windows or dataset.continuous_label or len(dataset.classes) > MAX_DENSE_CLASSES:
+        return request
+    sizes = Counter(entry.label for entry in dataset.entries if entry.label is not None).values()
+    is_imbalanced = max(sizes, default=0) > IMBALANCE * min(sizes, default=0)
+    return request.with_defaults(fields.BEST_BY.to(AUTO)) if is_imbalanced else request
 
 
 def _trial_config(request: RunRequest) -> RunConfig:

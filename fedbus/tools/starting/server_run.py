@@ -22,7 +22,7 @@ from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.recommended import recommended_for_demo, recommended_settings
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
-from fedbus.tools.starting.server_data import ServerData
+from fedbus.tools.starting.server_data import ServerData, with_criterion
 from fedbus.tools.starting.true_labels import with_true_labels
 from fedbus.tools.starting.workspace import Workspace
 
@@ -55,6 +55,10 @@ class RunOnServer(RunKind):
             request = with_head_strategy(request, artifacts, self._workspace.note_once)
             if not has_own_classes:
                 request = self._with_recommendations(request)
+
+        has_own_scores = code is not None and "evaluate" in code.source.functions
+        if not (has_own_scores or request.draft.is_on(fields.FIT) or STORED_OBJECTS in request.draft):
+            request = with_criterion(request)
 
         resolver = resolve_and_check if request.conventions.stores_defaults else resolve
         run = resolver(request.draft, request.folder, request.origin)

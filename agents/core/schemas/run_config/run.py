@@ -10,7 +10,7 @@ from pydantic import AfterValidator, field_validator, model_validator
 from fedbus.agents.core.schemas import run_kinds
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
-from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion, normal_spelling
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, PLAN, SUMS, FitName, RunFit
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
@@ -33,7 +33,7 @@ SCAFFOLD = "scaffold"
 """Name of the strategy that gives clients a control variate."""
 MAX_PARAMS = 64
 """Most values that a run passes to own code."""
-CriterionText = Annotated[str, AfterValidator(lambda text: str(Criterion.parse(text)))]
+CriterionText = Annotated[str, AfterValidator(normal_spelling)]
 _NEVER = {0: None, "0": None}
 """How users switch off a setting that is a number."""
 _NEEDS_FILES = "a run at sites starts from a schema or from code, which are files"
@@ -180,7 +180,8 @@ class RunConfig(Frozen):
         DEFAULT_CRITERION,
         "Criterion for the best round and for stopping early: accuracy (R² in a regression), loss, or the mean over "
         "the classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud. "
-        "For any mean that own code returns, write max:NAME or min:NAME.",
+        "For any mean that own code returns, write max:NAME or min:NAME. auto is AUC minus loss, and the default "
+        "if the server's training data have imbalanced classes.",
         max_length=MAX_CRITERION,
         metavar="MEASURE[:CLASS]",
     )

@@ -79,6 +79,14 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
 
 /** Explain why the chosen round is not the one with the best figure in the table. */
 function ChoiceNote({ view, chosen }: { view: RunView; chosen: ScoredRound }): JSX.Element {
+  if (view.is_auto) {
+    return (
+      <p class="lead" id="choice">
+        {capital(roundName(chosen.round))} is chosen by its AUC minus loss, because accuracy says little about
+        imbalanced classes.
+      </p>
+    );
+  }
   const metric = metricIn(view, view.best_by);
   const textOf = (half: Score): string => metric.text(valueIn(half, view.best_by, view.best_by));
   const chosenAt = textOf(chosen.halves!.selection);

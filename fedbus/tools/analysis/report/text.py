@@ -6,7 +6,7 @@ The private functions named ``…_line`` return "" if their line does not apply.
 from __future__ import annotations
 
 from fedbus.agents.core.learning.task_types import traits_of
-from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.criterion import AUTO, AUTO_NAME, Criterion
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import measured_on, name_of
 from fedbus.agents.core.views.chance import verdict_on
@@ -59,7 +59,10 @@ def choice_line(report: RunReport) -> str:
     notes = []
     # After a single round, the other model is the base model, with which the result is compared anyway.
     if report.is_best_outdone and len(report.rounds) > 1:
-        notes.append("the validation split chooses the round, so another one scores better on all test examples")
+        if report.best_by == AUTO:
+            notes.append(f"{AUTO_NAME} chooses the round, because accuracy says little about imbalanced classes")
+        else:
+            notes.append("the validation split chooses the round, so another one scores better on all test examples")
     if _has_several_scorers(report):
         notes.append(_SAME_SITES)
     return "; ".join(notes)

@@ -103,6 +103,7 @@ class Run:
         ({"stop_at": 0.8, "base": 0.9}, (), "the base model already meets the target of 0.8"),
         ({"stop_at": 0.3, "best_by": "loss", "base": 0.9}, (0.5, 0.2), "target of 0.3: loss is 0.2 "),
         ({"stop_after": 1, "best_by": "loss", "base": 0.9}, (0.5, 0.4, 0.45), "since round 2, whose loss is 0.4 "),
+        ({"stop_after": 1, "best_by": "auto", "base": 0.9}, (0.5, 0.4, 0.6), "round 2, whose AUC minus loss is -0.4 "),
         ({"stop_after": 1, "kind": REGRESSION, "base": -0.9}, (-0.5, -0.2, -0.3), "round 2, whose R² is -0.2 "),
         ({"stop_after": 2}, (0.5, FAILS, 0.4, FAILS, 0.4), "no gain in 2 rounds since round 1"),
         ({"stop_after": 1, "rounds": 2}, (FAILS, FAILS), "the model of round 2 has no evaluation: no memory"),

@@ -107,6 +107,18 @@ def test_the_list_of_runs_agrees_although_it_keeps_few_scores(last_has_halves: b
     assert best_json(RunView.of(stream.events).best).items() <= line.items()
 
 
+@pytest.mark.parametrize(("best_by", "best"), [("accuracy", 1), ("loss", 1), ("auc", 2), ("auto", 3)])
+def test_auto_passes_over_a_model_that_only_guesses_and_one_that_only_ranks(best_by: str, best: int) -> None:
+    stream, listed = Stream(), Runs()
+    stream.add(run_started(config(rounds=3).model_copy(update={"best_by": best_by})))
+    for number, (loss, auc) in enumerate([(0.186, 0.65), (0.4, 0.86), (0.196, 0.85)], 1):
+        score = Score(accuracy=0.95, loss=loss, auc=auc)
+        stream.add(evaluated(number, 0.95).model_copy(update={"best_by": best_by, "updated": score}))
+    for stored in stream.events:
+        listed.fold(stored)
+    assert RunView.of(stream.events).best.round == listed.as_json()[0]["best_round"] == best
+
+
 def test_the_list_of_runs_names_the_criterion_and_its_value() -> None:
     stream, listed = Stream(), Runs()
     listed.fold(stream.add(run_started(config(rounds=3).model_copy(update={"best_by": "f1:fraud"}))))

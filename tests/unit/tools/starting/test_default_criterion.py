@@ -1,0 +1,34 @@
+"""With imbalanced classes, the accuracy chooses the best round only on request."""
+
+from __future__ import annotations
+
+import numpy as np
+import pandas as pd
+import pytest
+
+import fedbus
+from fedbus.agents.core.schemas import fields
+from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.starting.request import RUN_FILE, RunRequest
+from fedbus.tools.starting.server_data import with_criterion
+
+
+@pytest.mark.parametrize(
+    ("ill", "settings", "criterion"),
+    [
+        (20, {}, "auto"),
+        (45, {}, None),
+        (20, {"best_by": "accuracy"}, "accuracy"),
+        (20, {"labelling": {"provider": "openai"}}, None),
+    ],
+)
+def test_auto_is_the_default_for_imbalanced_labels(tmp_path, ill, settings, criterion):
+    rows = pd.DataFrame({"age": np.random.default_rng(0).normal(size=100), "ill": np.arange(100) < ill})
+    fedbus.prepare(rows, tmp_path / "data", label="ill", held_out=0.2)
+    request = RunRequest.from_settings({"sources": {"data": "data/users"}, **settings}, RUN_FILE, tmp_path)
+    assert with_criterion(request).draft.written(fields.BEST_BY) == criterion
+
+
+def test_a_target_is_an_accuracy_which_then_also_chooses_the_round(tmp_path):
+    assert resolve_settings({"best_by": "auto"}, tmp_path).config.best_by == "auto"
+    assert resolve_settings({"best_by": "auto", "stop_at": 0.9}, tmp_path).config.best_by == "accuracy"
