@@ -76,7 +76,8 @@ class LearnedClasses:
             elif isinstance(data, TaskAssigned) and self._has_examples:
                 self._add(data.labels or None)
             elif isinstance(data, UpdateSubmitted) and data.metrics.own_examples:
-                self._add(None)
+                # Own code gets the examples of its task from fedbus. A function of a program may have others.
+                self._add(() if self._started.config.code_digest else None)
 
     def _add(self, labels: Iterable[int | None] | None) -> None:
         if labels is None:

@@ -117,6 +117,19 @@ def test_a_class_that_no_simulated_user_gets_is_left_out_also_of_a_continued_run
     assert (later.started.untrained, later.finished.unlearned) == (False, (1,))
 
 
+@pytest.mark.parametrize("how", ["masked", "code"])
+def test_a_simulation_knows_the_classes_behind_masks_and_own_code(built_once, tmp_path, how):
+    write_messages(tmp_path / "texts.csv", 0, {"meet": 60, "prize": 2, "won": 60})
+    artifacts = built_encoder(built_once) / "artifacts"
+    data = fedbus.prepare(tmp_path / "texts.csv", held_out=0.2, artifacts=artifacts)
+    code = tmp_path / "train.py"
+    code.write_text("def train(model, task):\n    return model + 0.01\n")
+    settings = {"masked": True} if how == "masked" else {"code": code}
+    sizes = {"rounds": 1, "users": 3, "examples_per_user": 3}
+    run = fedbus.simulate(data=data, model=artifacts, strategy="fedavg", **sizes, **settings)
+    assert events_of(run, RunFinished)[0].unlearned == (1,)
+
+
 def test_a_lacking_class_gets_a_logit_that_never_wins():
     logits = with_all_classes(np.array([[-1, -2]], np.float32), [0, 2, 3])
     assert logits.tolist() == [[-np.inf, -1, -np.inf, -np.inf, -2]]
