@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.data.dataset import DatasetManifest
 from fedbus.data.errors import PreparationError
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, imputed_values, may_be_measured
@@ -22,7 +23,7 @@ from fedbus.statistics.fits.formula import Rows, formula_of
 class PreparedRows:
     """Restores the rows of a prepared table. Its continuous outcomes stay rounded to their levels."""
 
-    def __init__(self, dataset: RunDataset) -> None:
+    def __init__(self, dataset: RunDataset | DatasetManifest) -> None:
         assert dataset.table is not None
         if roles := list(dataset.table.further_outcomes):
             raise PreparationError(f"a prepared table has no {roles[0]}s", hint="name the table itself")

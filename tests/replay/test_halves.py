@@ -82,6 +82,10 @@ def test_other_results_of_a_class_on_that_half_are_noticed(path: Path) -> None:
     assert found() == ["the details of round 2"]
     del details["report_half"]
     assert found() == []
+    details["report_counts"]["base"]["confusion"][0][0] += 1
+    assert found() == ["the details of round 2"]
+    del details["report_counts"]
+    assert found() == []
 
 
 def test_a_recording_with_or_without_halves_is_accepted(path: Path) -> None:

@@ -19,18 +19,27 @@ from fedbus.agents.core.schemas.results import Halves, Score, UnseenCounts
 from fedbus.bus.schemas.values import Frozen, Ref, optional
 
 
+class ReportCounts(Frozen):
+    """The confusion matrices on the test split, so that a result and its baselines rest on the same examples."""
+
+    base: ClassScores
+    updated: ClassScores
+
+
 class EvaluationDetails(Frozen):
     """The details object of ``model.evaluated``: the results by class of the base model and of the updated model.
 
     If the model estimates a number, ``classes`` are ranges of the target (``ranges_of``).
 
-    ``report_half`` is missing for a regression, without halves, above ``MAX_DENSE_CLASSES``, and from earlier versions.
+    ``report_half`` and ``report_counts`` are missing for a regression, without halves, above ``MAX_DENSE_CLASSES``, and
+    from earlier versions.
     """
 
     classes: tuple[str, ...]
     base: ClassScores
     updated: ClassScores
     report_half: ClassMeasures | None = optional(None, "the updated model's measures of each class on the test split")
+    report_counts: ReportCounts | None = optional(None, "both models' confusion matrices on the test split")
     ranked: tuple[Ranked, ...] = optional(
         (), "only in round 0 of a run with a labeller: the classes that the base model prefers to each example's label"
     )
@@ -41,11 +50,15 @@ def details_of(
 ) -> EvaluationDetails:
     """Return the details object, with the results by class of both models. ``classes`` are those of the model."""
     names = result_classes(classes, base)
+    report_counts = None
+    if base.report_counts and updated.report_counts:
+        report_counts = ReportCounts(base=base.report_counts, updated=updated.report_counts)
     return EvaluationDetails(
         classes=names,
         base=base.by_class,
         updated=updated.by_class,
         report_half=updated.report_half,
+        report_counts=report_counts,
         ranked=base.ranked if is_round_0 else (),
     )
 
@@ -112,6 +125,9 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
     if unseen := evaluated.unseen:
         base = replace(base, unseen=Tally(unseen.images, unseen.base))
         updated = replace(updated, unseen=Tally(unseen.images, unseen.updated))
+    if counts := details.report_counts:
+        base = replace(base, report_counts=counts.base)
+        updated = replace(updated, report_counts=counts.updated)
     return replace(base, ranked=details.ranked), replace(
         updated, ranked=details.ranked, report_half=details.report_half
     )

@@ -317,6 +317,7 @@ class PooledSums:
             halves=Halves(selection=selection.score, report=report.score),
             measures_of_halves=(selection_measures, report_measures),
             report_half=report_measures if is_small_classifier else None,
+            report_counts=report.by_class.model_copy(update={"auc": ()}) if is_small_classifier else None,
         )
 
     def score(self, criterion: Criterion = _DEFAULT_CRITERION, names: Sequence[str] = ()) -> Score:

@@ -135,6 +135,7 @@ class ModelScores:
         halves: the scores on each half of the examples, if there are enough examples.
         measures_of_halves: the results by class on the selection half and on the report half. No event stores them.
         report_half: the second of these, to be stored in the evaluation's details. None with very many classes.
+        report_counts: the confusion matrix on the report half, wherever there is a ``report_half``.
         by_probability: if the AUC ranked log-odds, the scores from ranking probabilities instead. Earlier versions
             always did that, so replays of their runs need these scores.
         calibration: predicted against observed outcomes in groups, only for a regression that is fitted from sums.
@@ -150,6 +151,7 @@ class ModelScores:
     halves: Halves | None = None
     measures_of_halves: tuple[ClassMeasures, ...] = field(default=(), compare=False)
     report_half: ClassMeasures | None = field(default=None, compare=False)
+    report_counts: ClassScores | None = field(default=None, compare=False)
     by_probability: ModelScores | None = field(default=None, compare=False)
     calibration: tuple[CalibrationGroup, ...] | None = None
     unseen: Tally | None = None
@@ -218,8 +220,7 @@ def _scores(
     halves = halves_of(len(labels)) or ()
     # Without halves, all examples form a single part.
     auc, *auc_of_parts = aucs(ranked, labels, halves or [np.arange(len(labels))])
-    cells = np.bincount(labels * classes + predicted, minlength=classes * classes)
-    whole = scores_of_counts(cells.reshape(classes, classes).tolist(), _mean_loss(example_losses), auc=auc)
+    whole = scores_of_counts(_confusion(labels, predicted, classes), _mean_loss(example_losses), auc=auc)
     if not halves:
         return whole
 
@@ -229,12 +230,22 @@ def _scores(
         return _classifier_score(counts, measures, _mean_loss(example_losses[half])), measures
 
     (selection, selection_measures), (report, report_measures) = map(score_half, halves, auc_of_parts)
-    return replace(
+    whole = replace(
         whole,
         halves=Halves(selection=selection, report=report),
         measures_of_halves=(selection_measures, report_measures),
-        report_half=report_measures if classes <= MAX_DENSE_CLASSES else None,
     )
+    if classes > MAX_DENSE_CLASSES:
+        return whole
+    _, reported = halves
+    report_counts = class_scores(_confusion(labels[reported], predicted[reported], classes))
+    return replace(whole, report_half=report_measures, report_counts=report_counts)
+
+
+def _confusion(labels: Indices, predicted: Indices, classes: int) -> list[list[int]]:
+    cells = np.bincount(labels * classes + predicted, minlength=classes * classes)
+    confusion: list[list[int]] = cells.reshape(classes, classes).tolist()
+    return confusion
 
 
 def _counts(labels: Indices, predicted: Indices, classes: int) -> Counts:
@@ -257,12 +268,16 @@ def scores_of_counts(
     auc: Sequence[float | None] = (),
 ) -> ModelScores:
     """Return the scores for a confusion matrix ``[true][predicted]`` and a mean loss, and for a regression its fit."""
+    return ModelScores(class_scores(confusion, auc), loss, fit)
+
+
+def class_scores(confusion: Sequence[Sequence[int]], auc: Sequence[float | None] = ()) -> ClassScores:
+    """Return the results by class that follow from a confusion matrix ``[true][predicted]``."""
     recalls = []
     for label, row in enumerate(confusion):
         examples = sum(row)
         recalls.append(row[label] / examples if examples else None)
-    by_class = ClassScores(per_class=tuple(recalls), confusion=tuple(map(tuple, confusion)), auc=tuple(auc))
-    return ModelScores(by_class, loss, fit)
+    return ClassScores(per_class=tuple(recalls), confusion=tuple(map(tuple, confusion)), auc=tuple(auc))
 
 
 def predicted_classes(logits: NDArray[np.float32]) -> Indices:

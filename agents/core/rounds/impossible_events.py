@@ -89,6 +89,9 @@ def details_problems(evaluated: ModelEvaluated, details: EvaluationDetails, clas
         lengths = {len(half.precision), len(half.recall), len(half.f1), len(half.auc or classes)}
         if lengths != {len(classes)}:
             yield f"details.report_half needs {len(classes)} values of each measure"
+    for name, by_class in details.report_counts or ():
+        if problem := _wrong_shape(by_class, len(classes)):
+            yield f"details.report_counts.{name}.{problem}"
 
 
 def _wrong_shape(by_class: ClassScores, classes: int) -> str | None:

@@ -165,6 +165,9 @@ class Simulated(Frozen):
     has_predictions: bool = optional(
         True, "false if the users' examples are not predicted before the training: the updates have no predictions"
     )
+    incomplete_rows: Count = optional(
+        0, "only for a linear model and its rivals: test rows with a missing value, which the scores leave out"
+    )
 
 
 class ForkedFrom(Frozen):

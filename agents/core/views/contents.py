@@ -137,6 +137,13 @@ def contents_of(started: RunStarted) -> RunContents:
     )
 
 
+def scores_complete_rows(started: RunStarted) -> bool:
+    """Return whether the run's scores leave out any test rows with a missing value, which a linear model refuses."""
+    if started.config.sites:
+        return started.config.table_fit == "linear"
+    return started.simulated is not None and started.simulated.incomplete_rows > 0
+
+
 def is_for_estimates(started: RunStarted) -> bool:
     """Return whether the run is a linear fit, which is for estimates rather than predictions."""
     return started.config.fit == "linear"

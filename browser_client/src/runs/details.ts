@@ -9,12 +9,23 @@ import { sum } from './statistics';
 
 /** The accuracy of a model on each class (`per_class`), and its confusion matrix with a row for each true class. */
 type FullScores = Omit<ClassScores, 'confusion'> & { readonly confusion: readonly (readonly number[])[] };
-export type ClassResults = Pick<Details, 'classes'> & { readonly base: FullScores; readonly updated: FullScores };
+export interface ClassResults extends Pick<Details, 'classes'> {
+  readonly base: FullScores;
+  readonly updated: FullScores;
+  /** The same on the test split, without AUCs. It is missing with very many classes, and from earlier versions. */
+  readonly split?: ClassResults;
+}
 
 /** Parse the object. Throws CheckError if it is malformed. */
 export function parseDetails(body: string | Uint8Array): ClassResults {
-  const { classes, base, updated } = parseJson(body, Details, 'details');
-  return { classes, base: withAllRows(base), updated: withAllRows(updated) };
+  const details = parseJson(body, Details, 'details');
+  const results = ({ base, updated }: Pick<Details, 'base' | 'updated'>): ClassResults => ({
+    classes: details.classes,
+    base: withAllRows(base),
+    updated: withAllRows(updated),
+  });
+  if (details.report_counts === null) return results(details);
+  return { ...results(details), split: results(details.report_counts) };
 }
 
 /** Expand a sparse confusion matrix, which lists its cells as true class, predicted class and count. */

@@ -6,6 +6,8 @@ import { speedText } from '../../src/dashboard/run/clients';
 import { readingsOf } from '../../src/dashboard/run/readings';
 import { type Situation, situationOf } from '../../src/dashboard/run/situation';
 import { modelText, userName } from '../../src/dashboard/run_texts';
+import { bestRound } from '../../src/runs/best';
+import { parseDetails } from '../../src/runs/details';
 import { newRoundView } from '../../src/runs/round_view';
 import { newRunView, type RunView } from '../../src/runs/run_view';
 import { Score } from '../../src/schemas/generated/events';
@@ -47,6 +49,40 @@ test('a round that only a half prefers is called chosen, and the newest model le
   expect(readingsOf({ ...view, finished_at: '2026-01-01T00:00:00Z' }, null, 'class names alone')).toMatchObject([
     { value: 0.4, label: 'accuracy on the test split' },
   ]);
+});
+
+test('the constant guess and the rare classes of a chosen round rest on the test split', () => {
+  const halves = { selection: score(0.9), report: score(0.98) };
+  const view = { ...running(), base: score(0.3), finished_at: START };
+  for (const round of [1, 2]) view.rounds.set(round, { ...newRoundView(round), score: score(0.94), halves });
+  const counts = (...confusion: number[][]) => {
+    const both = { per_class: [1, 0.5], confusion };
+    return { base: both, updated: both };
+  };
+  const earlier = { classes: ['fine', 'fraud'], ...counts([92, 0], [6, 2]) };
+  const readings = (details: object) => readingsOf(view, parseDetails(JSON.stringify(details)), 'the base model');
+
+  const [recall, , accuracy] = readings({ ...earlier, report_counts: counts([48, 0], [1, 1]) });
+  expect(recall).toMatchObject({ value: 0.5, label: 'recall of fraud on 2 images of the test split' });
+  expect(accuracy).toMatchObject({ value: 0.98, alternatives: [{ name: 'always “fine”', value: 0.96 }, {}] });
+  expect(
+    readings(earlier)
+      .at(-1)!
+      .alternatives.map(({ name }) => name),
+  ).toEqual(['the base model']);
+});
+
+test('auto passes over a model that only guesses, and one that only ranks', () => {
+  const view = running();
+  const scores = [
+    { loss: 0.186, auc: 0.65 },
+    { loss: 0.4, auc: 0.86 },
+    { loss: 0.196, auc: 0.85 },
+  ];
+  scores.forEach((each, at) =>
+    view.rounds.set(at + 1, { ...newRoundView(at + 1), score: { ...score(0.95), ...each } }),
+  );
+  expect([false, true].map((is_auto) => bestRound({ ...view, is_auto })?.round)).toEqual([1, 3]);
 });
 
 test('a change is the difference of the two figures beside it', () => {

@@ -93,7 +93,7 @@ describe('the view of a run', () => {
     foldStored(view, { ...started, event: { ...started.event, data: { ...started.event.data, simulated } } });
     expect([view.status, view.simulated]).toEqual([
       'labelling',
-      expected && { ...expected, has_reports: true, has_predictions: true },
+      expected && { ...expected, has_reports: true, has_predictions: true, incomplete_rows: 0 },
     ]);
   });
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.criterion import AUTO_NAME, Criterion
 from fedbus.agents.core.schemas.measures import AGREEMENT, LOSS, MEAN_ERROR, Measure
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
@@ -31,7 +31,11 @@ def describe_best(model: RunModel) -> str:
     if model.labeller and model.best.criterion == Criterion():
         quality = _metric(model).named(score.value)
     where = measured_on(noun_for_examples(model.manifest.kind), is_independent=model.result is not None)
-    return f"{name}, {quality} on {where}"
+    return f"{name}, {quality} on {where}{_which_rows(model)}"
+
+
+def _which_rows(model: RunModel) -> str:
+    return " without a missing value" if model.scores_complete_rows else ""
 
 
 def describe_result(model: RunModel) -> str:
@@ -114,10 +118,10 @@ def score_in_words(model: RunModel) -> str:
     score = model.result or model.score
     if score is None:
         return ""
-    where = measured_on("examples", is_independent=model.result is not None)
+    where = measured_on("examples", is_independent=model.result is not None) + _which_rows(model)
     sites = first_of(model.scored_by, 10)
     own = "test splits" if model.result is not None else "test examples"
-    pooled = f"Scores that {sites} measured on their own {own}, pooled: {measures_text(score)}."
+    pooled = f"Scores that {sites} measured on their own {own}{_which_rows(model)}, pooled: {measures_text(score)}."
     if model.uses_all_rows and model.round:
         pooled = f"{_REFITTED} {pooled}"
     # A fit has only its final result and no best round.
@@ -177,12 +181,14 @@ def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> s
         which = "the base model" if best.round == 0 else f"the one after {best.name}"
         sentence = f"The best model of this run is {which}, with {quality}."
         seems_better = criterion.merit(score) > criterion.merit(of_best)
-        return f"{sentence} It was selected on the validation split." if seems_better else sentence
+        how = f"by {AUTO_NAME}" if best.is_auto else "on the validation split"
+        return f"{sentence} It was selected {how}." if seems_better else sentence
     if model.result is not None:
         return "This is the best model of its run. It was selected on other examples, the validation split."
     if not model.has_choice or best.halves:
         return ""
+    deciding = AUTO_NAME if best.is_auto else name
     return (
-        f"This is the best model of its run. It was selected by its {name} on the same examples, so "
+        f"This is the best model of its run. It was selected by its {deciding} on the same examples, so "
         f"expect a slightly {'lower' if criterion.is_more_better else 'higher'} {name} on new data."
     )

@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import ScoredRound
-from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.contents import contents_of, scores_complete_rows
 from fedbus.agents.core.views.result import is_chosen, result_of
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
@@ -92,6 +92,7 @@ class RunModel:
         fitted: the result of a fit, if this is its last model.
         has_prepared_rows: whether its data were a prepared dataset, in which the schema has imputed the missing values.
         uses_all_rows: whether it was also fitted to the rows that sites hold out.
+        scores_complete_rows: whether its score leaves out the test rows with a missing value.
         unlearned: the indices of the classes of which it has seen no example.
         why_untrained: why it has learned nothing, or an empty text. Such a model cannot be exported.
     """
@@ -121,6 +122,7 @@ class RunModel:
     fitted: FitResult | None = None
     has_prepared_rows: bool = False
     uses_all_rows: bool = False
+    scores_complete_rows: bool = False
     unlearned: tuple[int, ...] = ()
     why_untrained: str = ""
 
@@ -228,6 +230,7 @@ async def fetched_model(
             fitted=fitted,
             has_prepared_rows=not started.config.population.keeps_examples,
             uses_all_rows=started.config.uses_all_rows,
+            scores_complete_rows=scores_complete_rows(started),
             unlearned=unlearned,
             why_untrained=why_untrained,
         )

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of
@@ -24,6 +25,7 @@ from fedbus.tools.analysis.tables import table_of
 from fedbus.tools.run_control.photos import read_photos
 from fedbus.tools.run_control.run_lookup import RunSource, events_so_far
 from fedbus.tools.system.client_mix import ClientMix
+from fedbus.tools.views.doubts import earlier_result
 from fedbus.tools.views.photos import Photos
 from fedbus.tools.views.run import RunView
 from fedbus.tools.views.user_results import NoUserResultsError, users_of_result
@@ -40,6 +42,7 @@ class SavedReport:
         paths: the written files. report.html is the last one, but is missing if the dashboard is not built.
         why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
         photos: the photos of report.html, if they were requested for a run with images.
+        details: the results by class of the run's result, if it is a classifier that has them.
     """
 
     report: RunReport
@@ -47,6 +50,7 @@ class SavedReport:
     paths: Sequence[Path]
     why_no_users: str
     photos: Photos | None
+    details: EvaluationDetails | None = None
 
     @property
     def lines(self) -> list[str]:
@@ -135,7 +139,8 @@ async def save_report(
         page = html_file(result.run, runs, measured, shown_photos, rounds_csv(view))
         coefficients = coefficient_files(view.fit_result) if view.fit_result else {}
         paths = replace_report(out, coefficients | json_file(result) | page)
-    return SavedReport(result, view, paths, why_no_users, shown_photos)
+    of_result = view.result_details if earlier_result(view) else details
+    return SavedReport(result, view, paths, why_no_users, shown_photos, of_result if view.has.classes else None)
 
 
 def rounds_csv(view: RunView) -> bytes:

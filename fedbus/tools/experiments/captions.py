@@ -16,6 +16,8 @@ from fedbus.tools.experiments.run_scores import RunScores
 def notes_on(measures: Sequence[RunMeasure], runs: Collection[RunScores]) -> list[str]:
     """Return the caveats of these measures of these runs, as parts of a caption."""
     notes = []
+    if any(run.needs_complete_rows for run in runs):
+        notes.append("all scores leave out the test rows with a missing value, which a linear model does not answer")
     has_stop_rule = any(run.has_stop_rule and run.reported for run in runs)
     shows_last_rounds = any(measure.kind in ("final", "late") for measure in measures)
     if has_stop_rule and shows_last_rounds:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -28,6 +28,7 @@ from fedbus.tools.experiments.strategy_source import sha256_of_text, source_dige
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_data import check_model
 from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.run_control.scored_rows import needs_complete_rows
 from fedbus.tools.simulation.devices_by_name import with_files
 from fedbus.tools.simulation.engine_choice import torch_device
 from fedbus.tools.starting.preparer import RunPreparer
@@ -96,6 +97,11 @@ class ExperimentRun:
     is_central: bool = False
 
     @property
+    def needs_complete_rows(self) -> bool:
+        """Whether it is scored like a linear model, without the test rows that have a missing value."""
+        return needs_complete_rows(self.config, self.sources)
+
+    @property
     def name(self) -> str:
         """The run's name in messages."""
         return ", ".join(filter(None, (self.label, f"seed {self.config.seed}")))
@@ -154,6 +160,11 @@ def with_seed(run: ExperimentRun, seed: int) -> ExperimentRun:
     return with_digest(replace(run, config=run.config.model_copy(update={"seed": seed})))
 
 
+def on_complete_rows(runs: Iterable[ExperimentRun]) -> tuple[ExperimentRun, ...]:
+    """Return the runs with the test rows of a linear model, so that they can be compared with one."""
+    return tuple(with_digest(replace(run, sources=replace(run.sources, complete_rows=True))) for run in runs)
+
+
 def same_evaluation(first: ExperimentRun, second: ExperimentRun) -> bool:
     """Return whether two runs are evaluated on the same dataset."""
     return _data_of(first.sources)["held_out"] == _data_of(second.sources)["held_out"]
@@ -183,6 +194,8 @@ def with_digest(run: ExperimentRun) -> ExperimentRun:
         parts["labels"] = labels
     if sources.true_labels:
         parts["true_labels"] = sources.true_labels
+    if run.needs_complete_rows:
+        parts["complete_rows"] = True
     if weighs_labels(config):
         parts["weights"] = True
     if code := sources.code:

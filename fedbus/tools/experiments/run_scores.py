@@ -60,6 +60,7 @@ class RunScores:
         best_by: the criterion that chooses the best round.
         has_stalled: whether ``stop_after`` ended the run before any gain over the base model.
         fold: in a cross-validation, the name of the fold, or that of its only held-out user.
+        needs_complete_rows: whether the scores leave out test rows with a missing value, like those of a linear model.
     """
 
     seed: int
@@ -86,6 +87,7 @@ class RunScores:
     best_by: Criterion = field(default_factory=Criterion)
     has_stalled: bool = False
     fold: str = ""
+    needs_complete_rows: bool = False
 
     @property
     def metric(self) -> Measure:

@@ -29,6 +29,7 @@ from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, Ru
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.best import best_round, rounds_in
+from fedbus.agents.core.views.contents import scores_complete_rows
 from fedbus.agents.core.views.wording import DEFAULT_WORDING, wording_of
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
 from fedbus.bus.recording.lines import line_error, numbered_lines, parse_header, upgrade_event
@@ -172,7 +173,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     if best.halves:
         reported = of_classes.reported | curves({scored.round: scored.reported for scored in rounds})
     # The run has stalled if its very first ``stop_after`` rounds brought no gain. ``merits[0]`` is the base model's.
-    merits = [config.criterion.merit(scored.halves.selection) for scored in rounds if scored.halves]
+    merits = [scored.merit(scored.halves.selection) for scored in rounds if scored.halves]
     has_gain = any(merit > merits[0] for merit in merits)
     stopped_at_first_chance = 0 < last.round < config.rounds and last.round == config.stop_after
     devices = started.simulated.devices if started.simulated else ""
@@ -198,6 +199,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         stops_by=frozenset([config.criterion] if config.stop_at else []),
         best_by=Criterion.parse(last.best_by),
         has_stalled=stopped_at_first_chance and not has_gain,
+        needs_complete_rows=scores_complete_rows(started),
     )
 
 

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.schemas.written_settings import file_names
+from fedbus.data.dataset import load_dataset
 from fedbus.data.wording import number_of
 from fedbus.tools.experiments.dimensions import label_of
 from fedbus.tools.experiments.experiment_run import ExperimentRun, same_evaluation
 from fedbus.tools.experiments.run_scores import size_of
 from fedbus.tools.experiments.sides import Side
 from fedbus.tools.run_control.inheritance import without_derived
-from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.parsing import RunFileError
+from fedbus.tools.run_control.scored_rows import scored_rows
 
 OTHER_EXAMPLES = "A and B are evaluated on different examples, so their results cannot be compared"
 
@@ -89,11 +90,17 @@ def _evaluation(side: Side) -> tuple[str, int]:
     """Return a side's task type and its number of held-out examples, which is 0 if custom code reads the data."""
     if side.runs:
         run = side.runs[0]
-        # ``datasets`` has the training data and then the held-out data, or nothing if custom code reads them.
-        held_out_folders = run.sources.datasets[1:]
-        return run.config.kind, sum(len(manifest_in(folder).entries) for folder in held_out_folders)
+        return run.config.kind, _scored_examples(run)
     scores = next(iter(side.finished.values()))
     return scores.task_type, scores.held_out
+
+
+def _scored_examples(run: ExperimentRun) -> int:
+    if not run.sources.datasets:
+        return 0
+    held_out = load_dataset(run.sources.evaluated_on, verify=False)
+    scored = scored_rows(run.config, run.sources, held_out)
+    return len(held_out if scored is None else scored)
 
 
 def _size(side: Side) -> str:

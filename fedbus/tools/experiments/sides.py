@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from pathlib import Path
 
@@ -20,7 +20,7 @@ from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import first_of
 from fedbus.tools.experiments.central import central_run
 from fedbus.tools.experiments.dimensions import label_of
-from fedbus.tools.experiments.experiment_run import ExperimentRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun, on_complete_rows
 from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.scores import read_scores
 from fedbus.tools.experiments.setting_changes import changes_of
@@ -122,7 +122,10 @@ def both_sides(
     a = a or resolver.side(first)
     if second == CENTRAL:
         return a, a.central()
-    return a, b or resolver.side(second)
+    b = b or resolver.side(second)
+    if any(run.needs_complete_rows for run in (*a.all_runs, *b.all_runs)):
+        return replace(a, runs=on_complete_rows(a.runs)), replace(b, runs=on_complete_rows(b.runs))
+    return a, b
 
 
 def are_only_fits(methods: Sequence[str]) -> bool:

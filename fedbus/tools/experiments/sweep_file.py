@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,7 +18,7 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_tables import Settings, nested, tables_merged
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.experiments.dimensions import Dimension, combinations, dimensions_of, in_words, named_choices
-from fedbus.tools.experiments.experiment_run import ExperimentRun, resolve_run, with_seed
+from fedbus.tools.experiments.experiment_run import ExperimentRun, on_complete_rows, resolve_run, with_seed
 from fedbus.tools.experiments.measures import measures_of
 from fedbus.tools.experiments.sweep_grid import SweepEntry, SweepGrid, with_central
 from fedbus.tools.run_control.parsing import RunFileError, config_names
@@ -91,6 +92,8 @@ def sweep_of(content: Settings, folder: Path, *, short: bool = False, preparer: 
     for entry in named:
         runs = resolve_runs(entry.settings, seeds, folder, entry.name, preparer)
         entries.append(SweepEntry(entry.name, entry.labels, entry.settings, runs))
+    if any(run.needs_complete_rows for entry in entries for run in entry.runs):
+        entries = [replace(entry, runs=on_complete_rows(entry.runs)) for entry in entries]
     names = [dimension.name for dimension in dimensions]
     columns = _names(content, "columns", names)
     rows = [name for name in _names(content, "rows", names) if name not in columns]

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from fedbus.agents.core.learning.scores import Indices
 from fedbus.agents.core.rounds.model_requirements import check_methods
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER, RunConfig
@@ -28,6 +29,7 @@ from fedbus.tools.run_control.data_checks import (
 from fedbus.tools.run_control.data_defaults import users_in
 from fedbus.tools.run_control.data_findings import doubtful_findings
 from fedbus.tools.run_control.manifest_cache import manifest_in
+from fedbus.tools.run_control.scored_rows import scored_rows
 
 if TYPE_CHECKING:
     from fedbus.tools.run_control.run_sources import RunSources, TrueLabel
@@ -47,6 +49,7 @@ class ReadData:
         keeps_predictions: whether evaluations store each held-out photo's prediction, for the photos of the report.
         has_labelled_photos: whether the examples are photos, and a labeller labels them.
         true_labels: the classes that a person has given some of these photos.
+        scored: the indices of the held-out examples that score the run, or None for all.
     """
 
     users: Dataset
@@ -59,6 +62,7 @@ class ReadData:
     keeps_predictions: bool = False
     has_labelled_photos: bool = False
     true_labels: tuple[TrueLabel, ...] = ()
+    scored: Indices | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -172,6 +176,7 @@ def read_data(
         keeps_predictions=has_labeller,
         has_labelled_photos=has_labeller and users.manifest.image is not None,
         true_labels=sources.true_labels,
+        scored=scored_rows(config, sources, held_out),
     )
 
 

@@ -96,6 +96,8 @@ async def publish_start(
     has_labeller = config.labelling.provider != "truth"
     # Class sums imply a new head, and earlier versions reject the field that says so.
     may_have_new_head = has_labeller and not config.has_class_sums
+    if simulated and sources.incomplete_rows:
+        simulated = simulated.model_copy(update={"incomplete_rows": sources.incomplete_rows})
     started = RunStarted(
         run=run,
         config=config,

@@ -46,6 +46,7 @@ class RunSources:
         code: the Python code of ``--code``, with which a simulation trains. If it defines the model, ``artifacts`` is
             not used.
         true_labels: those that replace the labels of the run's labeller.
+        complete_rows: whether the run is compared with a linear model, and so has only that model's test rows.
     """
 
     artifacts: Path = DEFAULT_ARTIFACTS
@@ -56,6 +57,7 @@ class RunSources:
 
     code: OwnCode | None = None
     true_labels: tuple[TrueLabel, ...] = ()
+    complete_rows: bool = False
 
     @property
     def datasets(self) -> tuple[Path, ...]:
@@ -136,6 +138,7 @@ class StoredSources:
         forked_from: the earlier run and round that this run continues as a fork.
         findings: the warnings of the data check that make the run's scores doubtful.
         unlearned: the classes that a continued model has not learned.
+        incomplete_rows: the number of test rows that are left out because of a missing value.
     """
 
     dataset: Ref
@@ -145,3 +148,4 @@ class StoredSources:
     forked_from: ForkedFrom | None = None
     findings: tuple[str, ...] = ()
     unlearned: tuple[int, ...] = ()
+    incomplete_rows: int = 0

@@ -13,6 +13,7 @@ from pathlib import Path
 import numpy as np
 from pydantic import ValidationError
 
+from fedbus.agents.core.learning.scores import Indices
 from fedbus.agents.core.rounds.model_requirements import check_methods, depends_on_model
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.schemas.fits import FitName
@@ -109,10 +110,11 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
     return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, partition=None, findings=findings)
 
 
-async def _put_labelled(bus: EventBus, dataset: Dataset | None) -> Ref | None:
+async def _put_labelled(bus: EventBus, dataset: Dataset | None, indices: Indices | None = None) -> Ref | None:
     if dataset is None:
         return None
-    content = encode_examples(dataset.examples, dataset.labels)
+    chosen = slice(None) if indices is None else indices
+    content = encode_examples(dataset.examples[chosen], dataset.labels[chosen])
     stored = await bus.objects.put(content, media_type=MEDIA_TYPE, bucket=HELD_OUT)
     # Comparisons recognise equal data by the dataset's digest, also across versions. Readers search all their buckets.
     return stored.model_copy(update={"bucket": SHARED})
@@ -190,21 +192,22 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
             f"{sources.data.users} was standardised differently than the model's training data",
             hint="start a run without --from, which trains a new model",
         )
-    dataset = await _put_dataset(bus, read, sources.data.partition)
-    return StoredSources(dataset, sources.artifacts, sources.base_model, sources.data.partition, findings=read.findings)
+    return await _with_data(bus, read, sources.data.partition, sources.artifacts, sources.base_model)
 
 
 async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> StoredSources:
     """Store artifacts and data from local files. ``store_sources`` lists the errors."""
     read = read_sources(config, sources)
     manifest = read.manifest
-    return StoredSources(
-        dataset=await _put_dataset(bus, read, sources.partition),
-        artifacts=await put_artifacts(bus, manifest, sources.artifacts),
-        base_model=manifest.files[TRAINABLE].ref,
-        partition=sources.partition,
-        findings=read.findings,
-    )
+    artifacts = await put_artifacts(bus, manifest, sources.artifacts)
+    return await _with_data(bus, read, sources.partition, artifacts, manifest.files[TRAINABLE].ref)
+
+
+async def _with_data(bus: EventBus, read: ReadData, partition: str, artifacts: Ref, base_model: Ref) -> StoredSources:
+    """Store the data, and return them with a stored model."""
+    dataset = await _put_dataset(bus, read, partition)
+    incomplete = 0 if read.scored is None else len(read.held_out) - len(read.scored)
+    return StoredSources(dataset, artifacts, base_model, partition, findings=read.findings, incomplete_rows=incomplete)
 
 
 async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, code: OwnCode) -> StoredSources:
@@ -216,8 +219,7 @@ async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, c
         artifacts = await put_artifacts(bus, manifest, folder)
     base_model = manifest.files[TRAINABLE].ref
     if read:
-        dataset = await _put_dataset(bus, read, sources.partition)
-        return StoredSources(dataset, artifacts, base_model, sources.partition, findings=read.findings)
+        return await _with_data(bus, read, sources.partition, artifacts, base_model)
     # ``code.data`` has a file for each user, which the code reads itself. The ``unseen`` users only evaluate.
     users = tuple(UserShard(user=name, shard=None) for name in code.data if name not in code.unseen)
     dataset = await put_document(bus.objects, RunDataset(classes=(), users=users, held_out=None))
@@ -230,8 +232,7 @@ async def _put_for_fit(bus: EventBus, config: RunConfig, sources: RunSources, na
     with temporary_folder("model") as folder:
         manifest = write_fit(name, read.users.manifest, folder)
         artifacts = await put_artifacts(bus, manifest, folder)
-    dataset = await _put_dataset(bus, read, sources.partition)
-    return StoredSources(dataset, artifacts, manifest.files[TRAINABLE].ref, sources.partition, findings=read.findings)
+    return await _with_data(bus, read, sources.partition, artifacts, manifest.files[TRAINABLE].ref)
 
 
 async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> Ref:
@@ -269,7 +270,7 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
             # The shards of these users stay at their edge sites.
             *read.at_edges,
         ),
-        held_out=await _put_labelled(bus, held_out),
+        held_out=await _put_labelled(bus, held_out, read.scored),
         unseen=read.unseen,
         true_classes=read.true_classes,
         labeller_score=held_out.manifest.labeller_score,

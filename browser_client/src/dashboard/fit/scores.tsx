@@ -30,10 +30,11 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
   };
   const pooledCells = [pooled ? counted(pooled.images) : NONE, metric.text(valueOf(pooled?.updated))];
   const isPartial = pooled !== undefined && pooled.users.length < view.users;
+  const areComplete = paper.isAtSites ? paper.usesAllRows : Boolean(view.simulated?.incomplete_rows);
   return (
     <Card title="Scores" id="scores">
       <p class="lead">
-        {name} on test rows. {sites.length > 0 && explanation(paper)}
+        {name} on {areComplete && 'complete '}test rows. {sites.length > 0 && explanation(paper)}
         {pooled === undefined && ` The model has no pooled score${view.finished_at === null ? ' yet' : ''}.`}
       </p>
       {sites.length === 0 ? (

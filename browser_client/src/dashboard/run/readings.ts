@@ -128,6 +128,10 @@ function examplesText({ view, shown, details }: Evidence): string {
   return `test ${thingsOf(view.kind)}${count < FEW_EXAMPLES ? ` (only ${count})` : ''}`;
 }
 
+/** Return the results by class on the examples behind the model's result, or null if they are unknown. */
+const detailsOfResult = ({ view, shown, details }: Evidence): ClassResults | null =>
+  isIndependent(view, shown) ? (details?.split ?? null) : details;
+
 const examplesOfClasses = (classes: readonly MeasuredClass[]): number =>
   examplesOfMean(classes.map(({ examples }) => examples));
 
@@ -141,7 +145,8 @@ function examplesBehind({ view, shown, details }: Evidence, criterion: string): 
 
 /** Return the reading of a criterion, or none without a value. Sites can give two: their mean, and the pooled value. */
 function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
-  const { view, shown, details, baseName } = evidence;
+  const { view, shown, baseName } = evidence;
+  const details = detailsOfResult(evidence);
   const valueOf = (model: ScoredRound): number | null => valueIn(resultOf(view, model), criterion, view.best_by);
   const value = valueOf(shown);
   if (value === null) return [];
@@ -203,8 +208,11 @@ function meanOfSites(
  * get one mean instead, and a single class also gets its precision.
  */
 function ofClasses(evidence: Evidence): Reading[] {
-  const { view, details, baseName } = evidence;
-  if (details === null || !view.has.classes) return [];
+  const { view, baseName } = evidence;
+  if (evidence.details === null || !view.has.classes) return [];
+  // An earlier version has counted the classes only among all test examples, which the labels then name.
+  const details = detailsOfResult(evidence) ?? evidence.details;
+  const isOnSplit = details !== evidence.details;
   const classes = measuredClasses(details, 'updated');
   const guess = guessOf(classes);
   // A base model that is worse than guessing probably has random weights. Those reach a high recall of a rare class by
@@ -214,20 +222,27 @@ function ofClasses(evidence: Evidence): Reading[] {
   const rival = isBaseBelowGuess
     ? { name: alwaysText(guess.name), classes: guess.classes }
     : { name: baseName, classes: hasBase(evidence) ? measuredClasses(details, 'base') : [] };
-  const things = `test ${thingsOf(view.kind)}`;
+  const things = thingsOf(view.kind);
+  const counts = (examples: number): string =>
+    isOnSplit ? `${quantity(examples, things)} of the test split` : quantity(examples, `test ${things}`);
+  const whole = isOnSplit ? 'the test split' : `all test ${things}`;
   /** Return the mean of a measure over a group of classes, beside the rival's mean over the same classes. */
   const read = (name: string, measure: ClassMeasure, group: readonly MeasuredClass[]): Reading => {
     const indices = new Set(group.map(({ index }) => index));
     const examples = sum(group.map((member) => member.examples));
-    const label = `${name} on ${measure === 'recall' ? quantity(examples, things) : `all ${things}`}`;
+    const label = `${name} on ${measure === 'recall' ? counts(examples) : whole}`;
     const before = meansOf(rival.classes.filter(({ index }) => indices.has(index)))[measure];
     const value = meansOf(group)[measure]!;
     const measured = { metric: metricIn(view, measure), value, examples: examplesOfClasses(group), label };
     return reading(evidence, measured, [{ name: rival.name, value: before }]);
   };
-  const leading = leadingClasses(classes, view);
+  // All test examples decide which classes are rare, as in the tables of the page.
+  const allClasses = measuredClasses(evidence.details, 'updated');
+  const inResult = (group: readonly MeasuredClass[]): MeasuredClass[] =>
+    group.flatMap(({ index }) => classes.filter((measured) => measured.index === index));
+  const leading = inResult(leadingClasses(allClasses, view));
   if (leading.length > MAX_NAMED_CLASSES) {
-    const rare = rareClasses(classes);
+    const rare = inResult(rareClasses(allClasses));
     return [read(`mean recall of ${counted(rare.length)} rare classes`, 'recall', rare)];
   }
   const measures: readonly ClassMeasure[] = leading.length === 1 ? ['recall', 'precision'] : ['recall'];

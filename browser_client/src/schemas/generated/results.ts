@@ -81,6 +81,10 @@ export const ClassScores = record({
 });
 export type ClassScores = Checked<typeof ClassScores>;
 
+/** The confusion matrices on the test split, so that a result and its baselines rest on the same examples. */
+export const ReportCounts = record({ base: ClassScores, updated: ClassScores });
+export type ReportCounts = Checked<typeof ReportCounts>;
+
 /** The label of a test example, and the classes that a model prefers to it. */
 export const Ranked = record({ label: integer(0), rivals: list(integer(0)) });
 export type Ranked = Checked<typeof Ranked>;
@@ -91,6 +95,7 @@ export const Details = record({
   classes: list(text(), 1),
   base: ClassScores,
   updated: ClassScores,
+  report_counts: optional(ReportCounts),
   ranked: withDefault(list(Ranked), []),
 });
 export type Details = Checked<typeof Details>;

@@ -108,7 +108,9 @@ class EvaluatorReplay:
         report_half = _measures_to_expect(updated.report_half, details.report_half)
         replayed = details_of(self._classes, base, dataclasses.replace(updated, report_half=report_half))
         ranked = _ranked_to_expect(base.ranked, details.ranked) if data.round == 0 else ()
-        compare("the details", details, replayed.model_copy(update={"ranked": ranked}))
+        # Older evaluators did not record the counts on the report half.
+        counts = replayed.report_counts if details.report_counts else None
+        compare("the details", details, replayed.model_copy(update={"ranked": ranked, "report_counts": counts}))
         compare("the evaluation's model", data.model, self._models.get(data.round))
         best_by = self._started.config.best_by
         new = evaluation_of(

@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.score_sums import fits_classes
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
@@ -25,7 +26,7 @@ from fedbus.agents.core.schemas.real_users import UserSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.runtime.pooling import pooled_evaluation, score_of_sums, scored_classes
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
-from fedbus.bus.interface import Objects
+from fedbus.bus.interface import Objects, put_document
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.analysis.replay.outcome import Replay
@@ -60,7 +61,7 @@ class PoolingReplay:
                 pass
             case ModelEvaluated() | EvaluationFailed():
                 what = f"the pooled scores of round {data.round}"
-                expected = self._allowing_older_versions(await self._pooled(data.round), data)
+                expected = self._allowing_older_versions(await self._pooled(data), data)
                 outcome.expect(stored, "evaluator", what, expected)
 
     def _allowing_older_versions(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
@@ -104,14 +105,22 @@ class PoolingReplay:
             score = data.score
         return data.model_copy(update={"score": score, "examples": examples, "model": self._models.get(data.round, "")})
 
-    async def _pooled(self, number: int) -> Pooled:
+    async def _pooled(self, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
         """Pool a round's sums as the evaluator does. That needs every site's sums of the base model too."""
         of_base = list(self._user_evaluations[0].values())
-        evaluations = list(self._user_evaluations[number].values())
+        evaluations = list(self._user_evaluations[recorded.round].values())
         if min(len(of_base), len(evaluations)) < len(self._started.config.sites):
             return "nothing: the answer of a user is missing"
         sums = {data.sums.sha256: await self._objects.get(data.sums) for data in (*of_base, *evaluations) if data.sums}
-        return await pooled_evaluation(MemoryObjects(sums), self._started, self._classes, of_base, evaluations)
+        objects = MemoryObjects(sums)
+        pooled = await pooled_evaluation(objects, self._started, self._classes, of_base, evaluations)
+        if isinstance(pooled, ModelEvaluated) and isinstance(recorded, ModelEvaluated) and pooled.details:
+            # Older evaluators did not record the counts on the report half.
+            details = EvaluationDetails.model_validate_json(objects.read(pooled.details))
+            older = await put_document(objects, details.model_copy(update={"report_counts": None}))
+            if older == recorded.details:
+                return pooled.model_copy(update={"details": older})
+        return pooled
 
 
 def _agree(replayed: Score, recorded: Score) -> bool:

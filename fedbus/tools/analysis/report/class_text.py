@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.tools.analysis.report.content import ClassReport
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.views.best import REPORT_HALF
+from fedbus.agents.core.views.result import RunResult
 
 MAX_CLASSES = 24
 """Maximum number of classes in a drawn confusion matrix, which would be illegible with more."""
@@ -40,18 +42,21 @@ def most_frequent(examples: Sequence[int]) -> list[int]:
     return sorted(largest_first[:MAX_CLASSES])
 
 
-def baseline_in_words(classes: Sequence[ClassReport], measure: str = "accuracy") -> str:
-    """Return a sentence with the accuracy of always predicting the most frequent class.
+def baseline_in_words(result: RunResult, details: EvaluationDetails) -> str:
+    """Return a sentence with the accuracy of always predicting the most frequent class, on the result's examples.
 
-    Return an empty string if the classes are about equally frequent, because the comparison is then of no use.
+    Return an empty string if the classes are about equally frequent, because the comparison is then of no use. It is
+    also empty if the ``details`` of the result lack the sizes of the classes among these examples.
     """
-    occurring = [report for report in classes if report.images]
+    counts = details.report_counts if result.is_independent else details
+    examples = counts.updated.examples if counts else []
+    occurring = sum(count > 0 for count in examples)
     if not occurring:
         return ""
-    most_common = max(occurring, key=lambda report: report.images)
-    share = most_common.images / sum(report.images for report in occurring)
+    share = max(examples) / sum(examples)
     # The cap of 1 lets a single class count as uneven too.
-    if share < min(1.0, UNEVEN_RATIO / len(occurring)):
+    if share < min(1.0, UNEVEN_RATIO / occurring):
         return ""
-    name = quoted_name(most_common.name)
-    return f"For comparison: a model that always predicts {name} would have an {measure} of {share:.1%}."
+    name = quoted_name(details.classes[examples.index(max(examples))])
+    where = f" on {REPORT_HALF}" if result.is_independent else ""
+    return f"For comparison: a model that always predicts {name} would have an {result.measure} of {share:.1%}{where}."

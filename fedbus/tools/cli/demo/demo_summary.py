@@ -10,12 +10,12 @@ from fedbus.artifacts.exported.pretrained import CARD
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.model_export import INFERENCE
-from fedbus.tools.analysis.report import RunReport, baseline_in_words, privacy_in_words
+from fedbus.tools.analysis.report import RunReport, privacy_in_words
 from fedbus.tools.analysis.report.agreement_text import agreement_in_words
 from fedbus.tools.analysis.report.rounds_text import duration
 from fedbus.tools.analysis.report.text import choice_line, left_out_line
 from fedbus.tools.analysis.saved_report import SavedReport
-from fedbus.tools.cli.results.report import classes_line, timing_in_words
+from fedbus.tools.cli.results.report import baseline_line, classes_line, timing_in_words
 from fedbus.tools.cli.watching.run_phrases import noun_of
 from fedbus.tools.run_control.run_lookup import RECORDING
 from fedbus.tools.views.comparison import shortfall_of
@@ -51,7 +51,7 @@ def _learned(saved: SavedReport) -> list[str]:
     details = (
         result.comparison,
         classes_line(saved),
-        baseline_in_words(report.per_class, report.accuracy_name),
+        baseline_line(saved),
         *agreement_in_words(report),
         choice_line(report),
         advice_on_rounds(view, report.warnings),

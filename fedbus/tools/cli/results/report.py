@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.views.contents import scores_complete_rows
 from fedbus.agents.core.views.metric import measures_text
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of, one_line
@@ -40,7 +41,7 @@ from fedbus.tools.cli.shared.listed_labels import listed_labels
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.run_lookup import RunSource
-from fedbus.tools.views.doubts import advice_on_rounds, earlier_result
+from fedbus.tools.views.doubts import advice_on_rounds
 from fedbus.tools.views.refusals import refusal_of
 from fedbus.tools.views.run import RunView
 from fedbus.tools.views.user_statistics import UserResults
@@ -118,7 +119,8 @@ def _print_fit(saved: SavedReport) -> None:
     print_warnings(on_scores)
     last_round = max(view.rounds)
     if scored := view.evaluations.get(last_round):
-        console.print(f"on {scored.images:,} test rows: {measures_text(scored.updated)}", soft_wrap=True)
+        rows = "complete test rows" if view.started and scores_complete_rows(view.started) else "test rows"
+        console.print(f"on {scored.images:,} {rows}: {measures_text(scored.updated)}", soft_wrap=True)
     if saved.report.real_users:
         print_sites(saved.report, view)
 
@@ -154,17 +156,14 @@ def _print_training(saved: SavedReport) -> None:
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
     for line in filter(None, lines):
         console.print(line, soft_wrap=True)
-    if earlier := earlier_result(view):
-        console.print(f"to export the model of the summary, give fedbus model export --round {earlier.round}")
     if advice := advice_on_rounds(view, result.warnings):
         console.print(advice, soft_wrap=True)
     if timing := timing_in_words(view):
         console.print(timing, soft_wrap=True)
     if by_class := classes_line(saved):
         console.print(by_class, soft_wrap=True)
-    baseline = baseline_in_words(result.per_class, result.accuracy_name)
-    # The baseline always predicts the most frequent class. The caption of the rare classes states it already.
-    if baseline and not has_rare_classes:
+    # The caption of the rare classes has this baseline already.
+    if not has_rare_classes and (baseline := baseline_line(saved)):
         console.print(baseline)
     if result.real_users:
         print_sites(result, view)
@@ -172,17 +171,18 @@ def _print_training(saved: SavedReport) -> None:
         _print_users(saved)
 
 
+def baseline_line(saved: SavedReport) -> str:
+    """Say what a constant guess reaches on the examples of the run's result, or return ""."""
+    result = saved.report.result
+    return baseline_in_words(result, saved.details) if result and saved.details else ""
+
+
 def classes_line(saved: SavedReport) -> str:
     """Say on which classes the run's result differs from the base model, or return "" without a fair comparison."""
     result = saved.report.result
-    if result is None or result.base is None or not saved.report.per_class:
+    if result is None or result.base is None or saved.details is None:
         return ""
-    classes = saved.report.per_class
-    if earlier_result(saved.view):
-        # report.json has the classes of the newest model.
-        details = saved.view.result_details
-        classes = class_reports(details) if details else ()
-    return sides_in_a_line(classes, saved.report.accuracy_name) if classes else ""
+    return sides_in_a_line(class_reports(saved.details), saved.report.accuracy_name)
 
 
 def _print_users(saved: SavedReport) -> None:

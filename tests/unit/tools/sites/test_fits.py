@@ -229,6 +229,27 @@ def test_simulated_users_get_the_pooled_model_with_any_partition(partition):
             command(words)
 
 
+def test_a_linear_model_and_its_rivals_are_scored_on_the_rows_that_it_answers():
+    for seed, name in enumerate(("rows.csv", "test.csv")):
+        a, b, noise = np.random.default_rng(seed).normal(size=(3, 200))
+        rows = pd.DataFrame({"a": a, "b": b, "ill": np.where(a + noise > 0, "yes", "no")})
+        rows.assign(a=rows.a.where(rows.index >= 50)).to_csv(name, index=False)
+    command("data prepare rows.csv --label ill --held-out test.csv -o data")
+    options = "--data data/users --users 2 --workers 1"
+    printed = command(f"simulate {options} --model linear -o out")
+
+    command("model predict out test.csv -o answers.csv")
+    answers = pd.read_csv("answers.csv")["class"].dropna()
+    accuracy = (answers == rows.ill[answers.index]).mean()
+    assert f"on {len(answers)} complete test rows: accuracy {accuracy:.1%}" in printed
+    assert len(answers) == 150
+    assert f"without a missing value: accuracy {accuracy:.1%}" in Path("out/README.md").read_text()
+
+    assert "on 200 test rows" in command(f"simulate {options} --model additive -o other")
+    compared = command(f"compare additive linear {options} --seeds 1")
+    assert "all scores leave out the test rows with a missing value" in compared
+
+
 def test_experiments_take_both_models():
     pd.concat([cohort(seed).assign(clinic=f"c{seed}") for seed in range(3)]).to_csv("rows.csv", index=False)
     command("data prepare rows.csv --label ill --user clinic --held-out 0.3 --standardise -o data")
