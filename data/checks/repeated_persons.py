@@ -34,7 +34,7 @@ def find_repeated_persons(
         has_id = known.indices != UNKNOWN
         rows = int(has_id.sum())
         persons = known.count(has_id)
-    elif guessed is not None and not any(naming_of(header) in _TELLING for header in contents):
+    elif guessed is not None and _is_open(guessed, contents):
         name = guessed.name
         content = contents[name] if name in {*contents} else guessed.content
         rows = content.filled
@@ -48,3 +48,9 @@ def find_repeated_persons(
     is_input = any(column.name == name for column in survey.inputs)
     found = finding(REPEATED_PERSONS, evidence, advice, doubtful=False)
     yield found.model_copy(update={"column": name if is_input else ""})
+
+
+def _is_open(guessed: Column, contents: Mapping[str, Content]) -> bool:
+    """Return whether the guess adds evidence. The site has already ruled out a column whose header proposes it."""
+    is_decided = any(naming_of(header) in _TELLING for header in contents)
+    return naming_of(guessed.name) is Naming.NONE and not is_decided

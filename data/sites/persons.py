@@ -48,6 +48,7 @@ from fedbus.data.sites.sex_and_age import advance, agree_in, mixed_share, span_d
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.content import Content
 from fedbus.data.tables.days import is_date
+from fedbus.data.tables.questions import Ids
 from fedbus.data.tables.spellings import plain_label, words_of
 from fedbus.data.tables.table import Cells, Table, as_text
 
@@ -98,6 +99,19 @@ def find_persons(tables: Sequence[Table]) -> Persons:
         if column and (persons := _persons_of(column)).recur:
             return persons
     return EACH_ROW
+
+
+def ids_in(table: Table, persons: Persons) -> Ids:
+    """Return how well a table names its `persons`. If they do not recur, a column must tell most rows apart."""
+    if persons.recur:
+        namings = {naming_of(persons.column)}
+    else:
+        names = [name for name, cells in table.columns.items() if cells.shape == (len(table),)]
+        proposed = (joined_column(name, [table]) for name in names if naming_of(name) is not Naming.NONE)
+        namings = {naming_of(column.name) for column in proposed if 2 * count_distinct(column) > len(table)}
+    if namings & {Naming.NUMBER, Naming.PERSON, Naming.NAME}:
+        return "named"
+    return "plain" if namings else "none"
 
 
 def table_of_users(users: Sequence[str | None], column: str | None = None) -> Table:

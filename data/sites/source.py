@@ -26,7 +26,7 @@ from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.preparing.related import equal_cells
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
-from fedbus.data.sites.persons import find_persons, header_of_users, table_of_users
+from fedbus.data.sites.persons import find_persons, header_of_users, ids_in, table_of_users
 from fedbus.data.sites.split import (
     Rows,
     divide_texts,
@@ -38,6 +38,7 @@ from fedbus.data.sites.split import (
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import find_notation
+from fedbus.data.tables.questions import Ids
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import Note, number_of
@@ -82,10 +83,20 @@ class SiteSource:
         parts = [part for part in (self.data, self.held_out) if part is not None]
         return find_persons([*map(_with_ids, parts, self.as_read)])
 
+    @property
+    def ids(self) -> Ids:
+        """How well the data name their persons."""
+        return ids_in(self.with_all_columns, self.persons)
+
+    @property
+    def with_all_columns(self) -> Table:
+        """A row for each example of `data`, also with the columns that the site leaves out or renames."""
+        return _with_ids(self.data, self.as_read[0])
+
     def id_keys(self, rows: Rows) -> Keys:
         """Return the keys of the ids of the persons in some rows of `data`."""
         column = self.persons.column
-        table = _with_ids(self.data, self.as_read[0])
+        table = self.with_all_columns
         ids = table.with_columns({column: table.columns[column]}).at(rows)
         return text_keys(cell or "" for cell in ids.texts(column, "--user"))
 
@@ -200,14 +211,8 @@ class Division:
         parts = self.parts()
         persons = self.persons()
         held_out = self.source.held_out
-        # Stored splits stay, and `fedbus data prepare` has chosen the test set of prepared examples.
-        if not self.split.by_person or not isinstance(held_out, Table | list):
-            return parts, persons
-        if type(held_out) is not type(self.source.data):
-            # The encoder refuses these.
-            return parts, persons
-        rows = np.flatnonzero(~self._are_trained()[len(self.keys) :])
-        if len(rows) == len(held_out):
+        rows = np.flatnonzero(~self.known_test_examples())
+        if not isinstance(held_out, Table | list) or len(rows) == len(held_out):
             return parts, persons
         count = number_of(len(held_out) - len(rows), "examples")
         note(f"left out {count} of --held-out, because --data has the same persons or equal examples")
@@ -215,11 +220,16 @@ class Division:
             return parts[:1], persons[:1]
         return [parts[0], _at(held_out, rows)], [persons[0], persons[1][rows]]
 
-    def _are_trained(self) -> NDArray[np.bool]:
-        """Return which examples of `data` and then of `held_out` have a copy or their person in `data`.
+    def known_test_examples(self) -> NDArray[np.bool]:
+        """Return which examples of the site's own `held_out` have a copy or their person in `data`.
 
         The cells decide before a run's schema reads them, so that no coordinator can probe with the count.
         """
+        held_out = self.source.held_out
+        # Stored splits stay, and `fedbus data prepare` has chosen the test set of prepared examples.
+        is_checked = self.split.by_person and isinstance(held_out, Table | list)
+        if not is_checked or type(held_out) is not type(self.source.data):
+            return np.zeros(len(held_out or ()), bool)
         source = self.source.unmapped or self.source
 
         def equal_in(columns: tuple[str, ...]) -> Groups:
@@ -235,7 +245,7 @@ class Division:
             # An id that does not recur in the training may just number the rows of each file.
             if sizes_of(persons[trained]).max() > 1:
                 is_trained |= in_groups_of(persons, trained)
-        return is_trained
+        return is_trained[len(self.keys) :]
 
     def fingerprint(self) -> int:
         """Return a number that changes with the examples, but not with their order or their notation."""

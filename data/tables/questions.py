@@ -13,10 +13,22 @@ from typing import Literal, NamedTuple
 from fedbus.data.wording import quoted
 
 Acceptable = Literal[
-    "spellings", "dashes", "none", "NA", "thousands", "minus", "labelled_number", "placeholders", "codes", "differences"
+    "spellings",
+    "dashes",
+    "none",
+    "NA",
+    "thousands",
+    "minus",
+    "labelled_number",
+    "placeholders",
+    "codes",
+    "differences",
+    "single_rows",
 ]
 """The questions for which a schema can accept the usual reading."""
 Question = Literal[Acceptable, "years", "labels", "dates", "zones", "mixed", "damaged", "header"]
+Ids = Literal["named", "plain", "guessed", "none"]
+"""A site's ids of persons: under a header such as `patient_id`, under a vaguer one, only suspected, or absent."""
 
 
 class Wording(NamedTuple):
@@ -69,6 +81,10 @@ def _for_site(cause: str, remedy: str) -> Wording:
     return Wording(cause, advice, advice)
 
 
+_ADD_IDS = (
+    "The site adds a column patient_id, or names its own with --map OWN=patient_id; its log has any that it suspects. "
+    "If each row there is another person,"
+)
 WORDINGS: dict[Question, Wording] = {
     "spellings": Wording(
         "{column} has words that differ only in case, or codes that differ only in zeros",
@@ -103,6 +119,11 @@ WORDINGS: dict[Question, Wording] = {
         "{column} differs so much between the sites that they may use other units or codes",
         'If the sites really differ so, add under [variables]: {key} = {{ accept = ["differences"] }}.',
         'If the sites really differ so, add "accept": ["differences"] to {column} in the schema.',
+    ),
+    "single_rows": Wording(
+        "persons may have several rows, but no column names them, so the intervals could be far too narrow",
+        f'{_ADD_IDS} add under [variables]: {{key}} = {{{{ accept = ["single_rows"] }}}}.',
+        f'{_ADD_IDS} add "accept": ["single_rows"] to {{column}} in the schema.',
     ),
     "years": Wording(
         "{column} has two-digit years, whose century is unclear",

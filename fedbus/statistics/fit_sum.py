@@ -101,6 +101,7 @@ class TableSum(FitSum):
     """The total of a round of a linear or additive model."""
 
     def _solve(self, total: Floats, parent: bytes, absent: Sequence[str], before: bytes | None) -> Solved:
+        from fedbus.statistics.fits.missing_ids import missing_ids
         from fedbus.statistics.fits.model import read_model
         from fedbus.statistics.fits.run_fit import fit_of
         from fedbus.statistics.fits.site_notes import with_site_notes, with_title_for_sites, with_warnings
@@ -112,11 +113,15 @@ class TableSum(FitSum):
         all_answers = self._answers
         if conflicts := label_conflicts(all_answers, in_plan=False):
             raise FitFailedError(next(iter(conflicts.values())))
-        names = [variable.name for variable in read_model(parent).formula.variables]
-        doubts = differences_among(names, filter(None, all_answers.values()))
+        formula = read_model(parent).formula
+        answered = {site: answer for site, answer in all_answers.items() if answer}
+        doubts = differences_among([variable.name for variable in formula.variables], answered.values())
         if doubt := next(stopping(doubts, self._start_warnings), None):
             raise FitFailedError(doubt.refusal(in_plan=False))
-        fit = fit_of(self._config, filter(None, all_answers.values()))
+        is_clustered = any(answer.has_clusters for answer in answered.values())
+        if refusal := missing_ids(answered, formula.label.name, is_clustered=is_clustered, in_plan=False):
+            raise FitFailedError(refusal)
+        fit = fit_of(self._config, answered.values())
         with np.errstate(all="raise", under="ignore"):
             solved = fit.solve(total, parent, absent)
         if solved.result is None:

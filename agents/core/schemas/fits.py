@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.results import Count, Loss
 from fedbus.bus.schemas.payload import Document
 from fedbus.bus.schemas.values import Frozen, Ref, optional
 from fedbus.data.tables.label_meanings import DIGEST_LENGTH
-from fedbus.data.tables.questions import WORDINGS, Question
+from fedbus.data.tables.questions import WORDINGS, Ids, Question
 from fedbus.data.tables.schema import FamilyName
 from fedbus.data.wording import quoted
 
@@ -250,6 +250,9 @@ class FitAnswer(Frozen):
     asks: bool = optional(False, "true unless the site's version guesses at cells that allow two readings")
     stops_for_doubts: bool = optional(False, "true unless its version only warns of doubts, and shares the intercept")
     has_clusters: bool = optional(False, "true if so many rows repeat a person that a linear fit clusters its errors")
+    ids: Ids | None = optional(
+        None, "its column of persons: named as such, a plain id, guessed, or none; null if the study has settled that"
+    )
     labels: tuple[CodedLabels, ...] = optional((), "for comparing the sites' codes", max_length=MAX_CODED_LABELS)
 
 

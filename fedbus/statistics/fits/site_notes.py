@@ -6,7 +6,7 @@ All sites get the result, so a note on data counts the sites instead of naming t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
@@ -25,21 +25,8 @@ def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) 
             remarks[remark.kind].append(remark)
     outdated = [site for site, answer in answers.items() if answer is None]
     notes = [*_with_upgrade(result.notes, outdated), *_on_remarks(remarks)]
-    answered = [*filter(None, answers.values())]
-    if any(answer.has_clusters for answer in answered):
-        notes += on_single_rows(answered)
     notes.sort(key=lambda note: not note.startswith(WARNING))
     return result.model_copy(update={"notes": tuple(notes)})
-
-
-def on_single_rows(answers: Collection[FitAnswer]) -> Iterator[str]:
-    """Yield which part of the sites lies outside the clusters by person. Only they can know whether that is right."""
-    without = sum(not answer.counts_persons for answer in answers)
-    if 0 < without < len(answers):
-        yield (
-            f"At {without} of {len(answers)} sites, each row counts as a person, because no id recurs there. If such a "
-            "site has only left out its column of ids, the intervals are too narrow."
-        )
 
 
 def with_warnings(result: FitResult, warnings: Iterable[str]) -> FitResult:
@@ -76,6 +63,7 @@ def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
 
 
 def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
+    # Only recordings have this remark. Today the doubt stops a fit.
     if repeated := remarks["repeated"]:
         inputs = [remark for remark in repeated if remark.column]
         remove = f" Remove their number from the schema: {remarked_columns(inputs)}." if inputs else ""

@@ -6,16 +6,18 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.data.wording import number_of, one_line, some_of
-from fedbus.statistics.fits.site_notes import on_single_rows, remarked_columns
+from fedbus.statistics.fits.missing_ids import missing_ids
+from fedbus.statistics.fits.site_notes import remarked_columns
 from fedbus.statistics.fits.site_readers import on_guessing_sites, on_other_labels
 from fedbus.statistics.studies.differences import differences_in
 from fedbus.statistics.studies.doubts import doubts_in_words, is_among
+from fedbus.statistics.studies.expressions import columns_of
 from fedbus.statistics.studies.method import method_sentences
 from fedbus.statistics.studies.misread_columns import misread_columns
 from fedbus.statistics.studies.model import Cause, SetAside, StudyModel
 from fedbus.statistics.studies.models.level_counts import with_level_counts
-from fedbus.statistics.studies.plan import Entry, ModelEntry
-from fedbus.statistics.studies.plan_checks import columns_used
+from fedbus.statistics.studies.plan import Entry, ModelEntry, SiteEffectsEntry, ValidationEntry
+from fedbus.statistics.studies.plan_checks import analysed_in, columns_used
 from fedbus.statistics.studies.reasons import Circumstances, reasons_for
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, StudyResult
@@ -62,7 +64,7 @@ def _result_of(
     wrong = tuple(one_line(misread[name]) for name in columns_used(analysis.entry, study.plan) if name in misread)
     try:
         if not (causes or wrong):
-            return _with_note_on_persons(analysis.entry, analysis.result(study.states[index], run.minimum), run)
+            return _unless_ids_are_missing(analysis.entry, analysis.result(study.states[index], run.minimum), run)
     except AnalysisRefusedError as error:
         causes = (Cause(kind=error.refusal.kind, subject=error.refusal.subject),)
     except WRONG_NUMBERS:
@@ -70,12 +72,17 @@ def _result_of(
     return RefusedResult(reasons=reasons_for(analysis, index, causes, run) or wrong)
 
 
-def _with_note_on_persons(entry: Entry, result: AnalysisResult, run: Circumstances) -> AnalysisResult:
+def _unless_ids_are_missing(entry: Entry, result: AnalysisResult, run: Circumstances) -> AnalysisResult | RefusedResult:
     # A column that the plan names as its cluster has to exist at every site.
-    finds_persons = isinstance(entry, ModelEntry) and entry.regression.cluster is None
-    if not (finds_persons and isinstance(result, ModelResult) and result.clusters):
+    if not isinstance(entry, ModelEntry | SiteEffectsEntry | ValidationEntry) or entry.regression.cluster is not None:
         return result
-    return result.model_copy(update={"notes": (*result.notes, *on_single_rows(run.answers.values()))})
+    is_clustered = any(answer.counts_persons for answer in run.answers.values())
+    if isinstance(result, ModelResult):
+        # Its criteria may leave one row of each person.
+        is_clustered = bool(result.clusters)
+    outcome = columns_of(*(variable.expression for variable in analysed_in(entry)))[0]
+    refusal = missing_ids(run.answers, outcome, is_clustered=is_clustered, in_plan=True)
+    return RefusedResult(reasons=(one_line(refusal),)) if refusal else result
 
 
 def _on_readers(study: StudyModel, run: Circumstances) -> list[str]:

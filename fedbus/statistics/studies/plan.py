@@ -21,7 +21,7 @@ Name = Annotated[str, Field(max_length=limits.MAX_NAME)]
 Text = Annotated[str, Field(max_length=limits.MAX_TEXT)]
 Names = Annotated[tuple[Name, ...], Field(max_length=limits.MAX_LEVELS)]
 Duration = Annotated[FiniteFloat, Field(gt=0)]
-Accepted = Literal["codes", "differences"]
+Accepted = Literal["codes", "differences", "single_rows"]
 ModelFamily = Literal["gaussian", "binomial", "poisson", "cox"]
 _NAMES_OF_CODES = TypeAdapter(dict[str, str])
 

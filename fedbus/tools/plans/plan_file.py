@@ -92,7 +92,7 @@ class Declaration(Section):
     misfits: Literal["stop", "missing"] = Field("stop", description='"stop" or "missing"')
     spellings: Literal["ask", "merge"] = Field("ask", description='"ask" or "merge"')
     accept: Annotated[list[Accepted], BeforeValidator(_as_list)] = Field(
-        [], description='["codes"], ["differences"] or both'
+        [], description='a list with "codes", "differences" or "single_rows"'
     )
 
 

@@ -47,6 +47,10 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
     setup = replace(setup, parsed=ParsedTables())
     if mapping := protections.values("map"):
         setup = _with_mapping(setup, mapping)
+    if setup.budget and setup.held_out:
+        from fedbus.tools.sites.private.sides import check_held_out
+
+        check_held_out(setup)
     if address is None:
         # This is ``--show``, which does not connect.
         if summary := first_summary(setup):

@@ -17,6 +17,7 @@ from fedbus.agents.core.learning.small_cells import Mask
 from fedbus.agents.core.schemas.fits import MAX_OUTLINES, MAX_REMARKS, OBSTACLES, ColumnOutline, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS, Finding
 from fedbus.data.sites.region_columns import has_region_name
+from fedbus.data.tables.questions import Ids
 from fedbus.data.tables.schema import CategoryColumn, ContinuousLabel, NumberColumn, TableSchema, names_of
 from fedbus.data.wording import listed, quoted
 from fedbus.statistics.fits.clusters import clusters_of
@@ -102,7 +103,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     remarks += _on_invalid_values(read, fit, stops, own_minimum, setup.min_count)
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
     has_clusters = fit.is_for_estimates and clusters_of(rows.used.persons) is not None
-    remarks += [*_on_guessed_persons(read), *_on_missing(read, setup.min_count)] if fit.is_for_estimates else []
+    remarks += _on_missing(read, setup.min_count) if fit.is_for_estimates else []
     # Only a site that sends sums outlines its rows. With a shared minimum, even its frequent codes are secret.
     is_refused = any(remark.kind in OBSTACLES for remark in remarks)
     has_outlines = fit.is_for_estimates and len(run.started.config.sites) > 1 and not (is_refused or is_shared)
@@ -121,6 +122,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
             asks=True,
             stops_for_doubts=True,
             has_clusters=has_clusters,
+            ids=_ids(read, run.dataset.table) if fit.is_for_estimates else None,
             outlines=tuple(islice(_outlines(rows.used, setup, run), MAX_OUTLINES)) if has_outlines else (),
             labels=fitting_a_join(read.labels),
         ),
@@ -218,11 +220,12 @@ def _on_codes(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) -> 
         yield Remark(kind="misfits", column=entry.name[:LONGEST_NAME], question="codes", codes=tuple(sorted(codes)))
 
 
-def _on_guessed_persons(read: ReadRows) -> Iterator[Remark]:
-    """Yield a remark if values recur like those of persons, in a column that the site does not know as theirs."""
-    for finding in read.findings:
-        if finding.kind == REPEATED_PERSONS and not read.rows.persons.recur:
-            yield Remark(kind="repeated", column=finding.column[:LONGEST_NAME])
+def _ids(read: ReadRows, schema: TableSchema) -> Ids | None:
+    """Return how well the site names its persons, unless the schema has settled that."""
+    if "single_rows" in schema.label.accept:
+        return None
+    is_suspected = any(finding.kind == REPEATED_PERSONS for finding in read.findings)
+    return "guessed" if is_suspected and not read.rows.persons.recur else read.ids
 
 
 def _on_missing(read: ReadRows, min_count: int) -> Iterator[Remark]:

@@ -23,6 +23,7 @@ from fedbus.data.person_counts import Persons, joined_persons
 from fedbus.data.questions.asking import open_questions
 from fedbus.data.questions.column import OpenQuestion
 from fedbus.data.sites.source import Division, SiteSource
+from fedbus.data.tables.questions import Ids
 from fedbus.data.tables.single_cells import ReadColumn, class_key, own_word_key
 from fedbus.data.tables.spellings import word_key
 from fedbus.data.tables.table import Cells, Table, as_text
@@ -64,7 +65,7 @@ class InvalidCells(NamedTuple):
 
 
 class RowsOrigin(NamedTuple):
-    """A site's tables, and the position of each of their rows among ``ReadRows.rows``."""
+    """A site's tables, and the position of each of their rows among ``ReadRows.rows`` if it has them all."""
 
     source: SiteSource
     positions: Indices
@@ -97,6 +98,7 @@ class ReadRows(NamedTuple):
     origin: RowsOrigin | None = None
     questions: tuple[tuple[str, OpenQuestion], ...] = ()
     labels: tuple[CodedLabels, ...] = ()
+    ids: Ids = "none"
 
 
 class _Part(NamedTuple):
@@ -121,8 +123,9 @@ def read_rows(setup: SiteSetup, run: SiteRun, formula: Formula) -> ReadRows:
             # The study's question chooses the inputs for estimates, so a better predictor beside them is expected.
             findings = tuple(finding for finding in findings if finding.kind != POOR_INPUTS)
         keep_findings(run, findings, division.fingerprint(), trains=True)
+        ids = source.ids
     keep_split(run, division.split)
-    return read
+    return read._replace(ids=ids)
 
 
 def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Formula, note: Note) -> ReadRows:
@@ -135,13 +138,19 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
     table = read_table(source.data, schema, source, setup, source.persons[: len(source.data)], is_exact=is_exact)
     write_own_schema(setup, run, source, table.schema)
     run.check()
+    training_rows = len(training)
     parts = [_Part(table, np.concatenate([training, held_out]))]
     sides = [_Part(table, training), _Part(table, held_out)]
     if isinstance(source.held_out, Table):
         persons = source.persons[len(source.data) :]
         separate = read_table(source.held_out, schema, source, setup, persons, is_exact=is_exact)
-        parts.append(_Part(separate, np.arange(len(source.held_out))))
-        sides = parts
+        is_known = division.known_test_examples()
+        new = np.flatnonzero(~is_known)
+        # Known persons and copies are not scored. Estimates use all rows, so there they count as training rows.
+        unscored = np.flatnonzero(is_known & run.started.config.uses_all_rows)
+        training_rows += len(unscored)
+        parts.append(_Part(separate, np.concatenate([unscored, new])))
+        sides = [parts[0], _Part(separate, new)]
     examples = [side.table.examples(_checked_rows(side), run.dataset.scaling) for side in sides]
     findings = checked_findings([*filter(len, examples)], source, setup, run, note) if len(examples[0]) else ()
 
@@ -163,16 +172,15 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, formula: Fo
             words[index] = _words(read, parts, variable, is_label=variable is formula.label)
         if any(column.is_invalid.any() for column in read):
             invalid_values[index] = _invalid_cells(read, parts)
-    positions = np.arange(columns.shape[1])
-    positions[parts[0].rows] = np.arange(len(source.data))
-    origin = RowsOrigin(source, positions)
+    in_files = np.concatenate([part.rows + start for part, start in zip(parts, (0, len(source.data)), strict=False)])
+    origin = RowsOrigin(source, np.argsort(in_files))
     fewest = 1 if run.has_approved_small_cells else setup.min_count
     asked = [column for part in parts for column in part.table.asked(fewest)]
     questions = tuple((column.declared.name, found) for column in asked for found in open_questions(column))
     labels = tuple(label for column in table.asked(fewest) for label in coded_labels(column, setup, run))
     rows = Rows(formula, columns, joined_persons([part.table.persons[part.rows] for part in parts]))
     return ReadRows(
-        rows, len(training), words, invalid_values, findings, origin=origin, questions=questions, labels=labels
+        rows, training_rows, words, invalid_values, findings, origin=origin, questions=questions, labels=labels
     )
 
 

@@ -74,7 +74,7 @@ class NoisyLearner:
         The noise covers the influence of one row. With ``--min-count 10``, a tenth row with some value would also
         change what the nine others add, and so have more influence than that.
         """
-        training, held_out, version = read_divided(self._setup, run, self._formula, self._releases.seed)
+        training, held_out, version = read_divided(self._setup, run, self._formula, self._releases)
         are_usable = self._fit.exact.are_usable
         return DividedRows(training[are_usable(training)], held_out[are_usable(held_out)], version)
 

@@ -28,11 +28,12 @@ from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of, quoted
 from fedbus.statistics.fits.formula import Formula, Rows
-from fedbus.statistics.fits.noisy.forecast import HELD_OUT_SHARE
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.fixed_formats import read_formats
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.own_schema import write_own_schema
+from fedbus.tools.sites.private.releases import Releases
+from fedbus.tools.sites.private.sides import are_held_out, drawn_alone, ids_of
 from fedbus.tools.sites.private.withheld import withheld_under_budget
 from fedbus.tools.sites.table_fit import check_width, with_columns
 
@@ -50,12 +51,8 @@ def tables_of(source: SiteSource) -> list[Table]:
     return [part for part in (source.data, source.held_out) if isinstance(part, Table)]
 
 
-def read_divided(setup: SiteSetup, run: SiteRun, formula: Formula, seed: int) -> DividedRows:
-    """Return all rows, divided into training and held-out ones.
-
-    Without a separate held-out table, the secret ``seed`` decides for each row independently. With the usual split by
-    content, one row could move others to the other part, but the noise covers only the effect of a single row.
-    """
+def read_divided(setup: SiteSetup, run: SiteRun, formula: Formula, releases: Releases) -> DividedRows:
+    """Return all rows, divided into training and held-out ones. A separate table has the latter if there is one."""
     schema = run.dataset.table
     assert schema is not None
     version = _digest_of_files(setup)
@@ -63,13 +60,20 @@ def read_divided(setup: SiteSetup, run: SiteRun, formula: Formula, seed: int) ->
         _check_allowed(source, schema, setup)
         # ``separate`` has the rows of the held-out table, or is empty.
         rows, *separate = [Rows(formula, _columns(table, schema, setup)) for table in tables_of(source)]
+        id_column, ids = ids_of(source, setup)
         # Keep the site's own headers and notation of numbers and dates, so that the exported model can read its files.
         write_own_schema(setup, run, source, schema.model_copy(update=source.contents.notation._asdict()))
     if setup.budget and read_formats(setup.budget).has_other_rows:
         version += " in a fixed format"
     if separate:
         return DividedRows(rows, separate[0], version)
-    is_held_out = np.random.default_rng(seed).random(len(rows)) < HELD_OUT_SHARE
+    if releases.has_trained_on(version):
+        # An earlier fedbus has begun this study. Its budget pays for scores only on the rows that it held out.
+        is_held_out = drawn_alone(len(rows), releases.seed)
+    else:
+        is_held_out = are_held_out(rows, ids, releases.seed)
+        # Scores need the sides of the training, so the version has all else that decides them.
+        version += f" {id_column} {setup.mapping} {schema.model_dump_json()}"
     return DividedRows(rows[~is_held_out], rows[is_held_out], version)
 
 

@@ -121,6 +121,10 @@ class Releases:
             release = with_noise(sums, self.cost, self._budget.random_bytes)
             return self._paid(question, release, account)
 
+    def has_trained_on(self, version: str) -> bool:
+        """Return whether the study has paid for a release from these rows."""
+        return self._division(version) in self._account.versions
+
     def _division(self, version: str) -> str:
         """Return a digest of all that decides which rows are held out."""
         return _digest(f"{self.seed} {version}".encode())

@@ -5,6 +5,7 @@ The coordinator sees which columns are withheld, and no noise covers that. So no
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
@@ -34,6 +35,13 @@ def withheld_under_budget(source: SiteSource, setup: SiteSetup) -> dict[str, str
     allowed = {*map(folded, setup.allowed)}
     kinds = {name: ID if is_named_id(contents.table, name) else personal[name] for name in contents}
     return {name: kind for name, kind in kinds.items() if kind and folded(name) not in allowed}
+
+
+def recorded_ids(setup: SiteSetup, names: Iterable[str]) -> list[str]:
+    """Return those of the columns that `withheld_under_budget` has once taken for the ids of recurring persons."""
+    assert setup.budget is not None
+    kinds = _read(setup.budget.folder / BUDGET / _FILE)
+    return [name for name in names if kinds.get(folded(name)) == ID]
 
 
 def _personal_columns(source: SiteSource, setup: SiteSetup) -> dict[str, str]:

@@ -41,6 +41,8 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
     names = tuple(short(entry.name, REMARKED_NAME) for entry in admission.plan.entries) if admission.waits else ()
     in_full = [*dict.fromkeys(remark for remark, _ in found)][:MAX_REMARKS]
     outlines = tuple(islice(outlines_of(admission), MAX_OUTLINES))
+    is_settled = any("single_rows" in column.accept for column in admission.plan.columns)
+    ids = None if is_settled else admission.read.source.ids
     while True:
         kept = {*in_full}
         indices = defaultdict[Remark, set[int]](set)
@@ -56,6 +58,7 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
             asks=True,
             stops_for_doubts=True,
             counts_persons=admission.read.frame.persons.recur,
+            ids=ids,
             labels=fitting_a_join(admission.read.labels),
         )
         if len(remarks) <= MAX_REMARKS and len(answer.model_dump_json().encode()) <= MAX_ANSWER_BYTES:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pandas as pd
 import pytest
 
+from fedbus.statistics.fits.formula import formula_of
 from fedbus.tools.sites.doubts import doubts_of
+from fedbus.tools.sites.fits.reading import read_rows
 from fedbus.tools.sites.site_data import read_examples
 from tests.unit.tools.sites.test_site_data import agree, code_run, own_folder, patients, site
 
@@ -31,3 +35,15 @@ def test_known_persons_and_copies_are_not_scored(training: pd.DataFrame, held_ou
     trained, tested = read_examples(lyon, run)
     assert (len(trained.examples), len(tested.examples)) == (len(training), scored)
     assert not {"persons", "copies"} & {*doubts_of(lyon, run)}
+
+
+@pytest.mark.parametrize(("fit", "training"), [("additive", 300), ("linear", 330)])
+def test_a_fit_scores_no_known_person_and_estimates_use_all_rows(fit: str, training: int) -> None:
+    lyon = site("lyon", VISITS, held_out=site("test", LATER_VISITS).data)
+    agree(lyon)
+    run = code_run()
+    config = run.started.config.model_copy(update={"fit": fit})
+    run = replace(run, started=run.started.model_copy(update={"config": config}))
+    read = read_rows(lyon, run, formula_of(run.dataset.table, run.dataset.scaling))
+    assert (read.training, len(read.rows)) == (training, training + 60)
+    assert read.rows[read.training :].person_count == 20

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import numpy as np
@@ -10,14 +11,18 @@ import pytest
 import statsmodels.formula.api as smf
 
 import fedbus
+from fedbus.agents.core.schemas.fits import FitAnswer
+from fedbus.data.sites.source import SiteSource
+from fedbus.data.tables.table import Table
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.linear import LinearFit
 from fedbus.statistics.fits.local import derivatives_at, without_held_out
+from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.row_terms import class_intercepts, logistic_terms
 from fedbus.tools.analysis.paper.document import Paper
 from fedbus.tools.analysis.paper.terminal import study_summary
-from tests.unit.tools.sites.test_exact_fits import agreed, fit, sites
+from tests.unit.tools.sites.test_exact_fits import agreed, edit, fit, refusal, sites
 from tests.unit.tools.sites.test_fits import exported, predicted, predictor_in
 from tests.unit.tools.sites.test_fits import own_folder as own_folder
 
@@ -168,12 +173,43 @@ def test_least_squares_clusters_its_errors_even_if_one_site_has_no_repeats(maske
     assert found.standard_error["drug"] > 2 * model.fit().bse["drug"]
 
 
-def test_a_result_says_that_a_site_without_ids_is_outside_the_clusters():
-    agreed([visits(0), visits(1), visits(2).drop(columns="patient_id")], "y")
-    Path("plan.toml").write_text('[models.main]\nformula = "y ~ drug + site"\n')
-    (planned,) = fedbus.simulate(sites=sites(), plan="plan.toml").recording.view.study_result.results
-    for result in (planned, fit().recording.view.fit_result):
-        assert "At 1 of 3 sites, each row counts as a person" in " ".join(result.notes)
+def planned(variables: str = ""):
+    Path("plan.toml").write_text(f'[variables]\n{variables}\n[models.main]\nformula = "y ~ drug + site"\n')
+    (result,) = fedbus.simulate(sites=sites(), plan="plan.toml").recording.view.study_result.results
+    return result
+
+
+def test_a_site_without_the_ids_of_the_others_stops_a_fit_until_a_line_settles_that():
+    agreed([visits(0), visits(1), visits(2, rows_each=1).drop(columns="patient_id")], "y")
+    line = 'y = { accept = ["single_rows"] }'
+    with pytest.raises(fedbus.RunFailedError, match=f"At site2,.*{re.escape(line)}"):
+        planned()
+    assert planned(line).clusters == 40 + 40 + 600
+
+    assert re.search(r'site2.*"accept": \["single_rows"\]', refusal())
+    edit("y", accept=["single_rows"])
+    assert "drug" in estimates(fit()).index
+
+
+def test_persons_who_are_only_suspected_stop_a_linear_model():
+    rows = visits(0).assign(weight=lambda rows: 50.5 + rows.patient_id % 1000)
+    agreed([rows.assign(patient_id=rows.patient_id * 7 % 41).rename(columns={"patient_id": "Akte"})], "y")
+    assert re.search(r"site0.*single_rows", refusal())
+
+
+@pytest.mark.parametrize(
+    ("others", "own", "stops"),
+    [("patient_id", "mrn", False), ("id", "id", False), ("patient_id", "id", True), ("id", "ward_id", True)],
+)
+def test_unique_ids_show_single_rows_unless_they_may_number_the_visits(others, own, stops):
+    tables = {"bern": visits(0).rename(columns={"patient_id": others})}
+    tables["oslo"] = visits(1, rows_each=1).rename(columns={"patient_id": own})
+    answers = {}
+    for site, rows in tables.items():
+        source = SiteSource(Table(site, {name: rows[name].to_numpy() for name in rows}))
+        answers[site] = FitAnswer(min_count=10, ids=source.ids, counts_persons=source.persons.recur)
+    assert bool(missing_ids(answers, "y", is_clustered=True, in_plan=False)) == stops
+    assert not missing_ids(answers, "y", is_clustered=False, in_plan=False)
 
 
 def test_logistic_and_cox_models_and_plans_cluster_their_errors():
