@@ -62,12 +62,24 @@ def _conflicts(config: RunConfig, spec: ProtectionSpec, strategy: AnyStrategy, k
         yield from _impossible_norm(config)
 
 
-def with_default_budget(config: RunConfig) -> RunConfig:
-    """Return the config of a new run with the default ε, if it is protected and names neither ε nor noise."""
+def with_protected_defaults(config: RunConfig) -> RunConfig:
+    """Return the config of a new run with the values that its protection needs, for the settings that it lacks."""
     spec = config.protection
-    if spec is None or spec.epsilon is not None or spec.noise is not None:
+    if spec is None:
         return config
-    return config.model_copy(update={"protection": spec.model_copy(update={"epsilon": DEFAULT_EPSILON})})
+    if spec.epsilon is None and spec.noise is None:
+        spec = spec.model_copy(update={"epsilon": DEFAULT_EPSILON})
+    if "delta" not in spec.model_fields_set and spec.delta * config.users >= 1:
+        spec = spec.model_copy(update={"delta": safe_delta(config)})
+    asynchronous = config.asynchronous
+    if asynchronous and "staleness_exponent" not in asynchronous.model_fields_set:
+        asynchronous = asynchronous.model_copy(update={"staleness_exponent": 0.0})
+    return config.model_copy(update={"protection": spec, "asynchronous": asynchronous})
+
+
+def safe_delta(config: RunConfig) -> float:
+    """Return a δ well below 1 / users. A larger one would allow a run to reveal one user entirely."""
+    return 0.1 / config.users
 
 
 def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:

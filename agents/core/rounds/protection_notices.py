@@ -22,9 +22,9 @@ from fedbus.agents.core.privacy.accounting import (
 )
 from fedbus.agents.core.privacy.masks import MAX_PARAMETERS, report_deviation
 from fedbus.agents.core.rounds.kinds import population_of
-from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
+from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError, safe_delta
 from fedbus.agents.core.rounds.unmasking import MAX_REPORT_DEVIATION
-from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, MAX_CLIP_NORM, OWN_HELPER
+from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, MAX_CLIP_NORM, OWN_HELPER, ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
@@ -60,7 +60,7 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
         max_upload: the gateway's limit of an update in bytes, if it is known.
 
     Raises:
-        ProtectionConflictError: the run has edge sites, or the model is too large.
+        ProtectionConflictError: the run has edge sites, too large a model or δ, or clipping that cannot adapt.
         NoiseTooStrongError: the model cannot learn, and the run is not forced.
     """
     if config.protection is None:
@@ -86,6 +86,28 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
         raise NoiseTooStrongError(
             f"the model is unlikely to learn: {_noise_in_words(config, share)}",
             hint=f"use {_remedies(config, parameters, share)}; `protection.force=true` starts it anyway",
+        )
+    _check_terms(config, config.protection)
+
+
+def _check_terms(config: RunConfig, spec: ProtectionSpec) -> None:
+    """Refuse a δ that promises nothing, and adaptive clipping that the noise would keep from adapting."""
+    terms = terms_of(config)
+    if terms.epsilon is None:
+        return
+    if terms.delta * config.users >= 1:
+        raise ProtectionConflictError(
+            "a δ that is not below 1 / users allows revealing a user",
+            hint=f"use `protection.delta={safe_delta(config):.0e}`",
+        )
+    # Adaptive clipping follows the share of unclipped updates, which has noise too. ``spread`` is that noise relative
+    # to the most that is usable. It is inversely proportional to the number of updates in a round (``round_updates``).
+    spread = report_deviation(config.round_updates, len(terms.helpers), terms.noise) / MAX_REPORT_DEVIATION
+    if spec.adaptive_clipping and spread >= 1:
+        needed_users = number_of(math.floor(config.round_updates * spread) + 1, "users", commas=False)
+        raise ProtectionConflictError(
+            f"under this noise, `protection.adaptive_clipping` needs {needed_users} in a round to move the norm",
+            hint="omit it, and set `max_update_norm`",
         )
 
 
@@ -189,25 +211,12 @@ def _weaknesses(config: RunConfig, terms: Terms, earlier: RunConfig | None) -> I
         )
     if terms.epsilon is None:
         return
-    # Adaptive clipping follows the share of unclipped updates, which has noise too. ``spread`` is that noise relative
-    # to the most that is usable. It is inversely proportional to the number of updates in a round (``round_updates``).
-    spread = report_deviation(config.round_updates, len(terms.helpers), terms.noise) / MAX_REPORT_DEVIATION
-    if config.protection is not None and config.protection.adaptive_clipping and spread >= 1:
-        needed_users = number_of(math.floor(config.round_updates * spread) + 1, "users", commas=False)
-        yield (
-            "`protection.adaptive_clipping` will not move the norm: under this noise, it needs "
-            f"{needed_users} in a round. Set `max_update_norm`."
-        )
     if terms.epsilon > LARGEST_USEFUL_EPSILON:
         yield (
             f"An ε above {LARGEST_USEFUL_EPSILON:g} is too weak for a formal promise. `protection.epsilon` "
             "sets a smaller one."
         )
-    if terms.delta * config.users >= 1:
-        yield (
-            f"A δ that is not below 1 / users allows revealing a user: use `protection.delta={0.1 / config.users:.0e}`."
-        )
-    elif terms.is_weak and terms.epsilon <= LARGEST_USEFUL_EPSILON:
+    elif terms.is_weak:
         # ε looks small only because of the run's large δ. ``is_weak`` uses the default δ, as clients do.
         judged = epsilon_of(terms.noise / terms.sensitivity, terms.max_participations, DEFAULT_DELTA)
         yield f"Clients judge ε at δ = {DEFAULT_DELTA:g}. There it is {judged:g}, too weak for a formal promise."

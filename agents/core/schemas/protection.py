@@ -91,7 +91,7 @@ class ProtectionSpec(Frozen):
     )
     delta: float = setting(
         DEFAULT_DELTA,
-        "The δ of (ε, δ)-differential privacy. Keep it far below 1 / users.",
+        "The δ of (ε, δ)-differential privacy, below 1 / users. From 100,000 users on, the default is 0.1 / users.",
         label="Delta (δ)",
         ge=1e-15,
         le=0.01,

@@ -15,7 +15,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.rounds.defences import default_outlier_factor
 from fedbus.agents.core.rounds.kinds import learning_of
-from fedbus.agents.core.rounds.protected_settings import with_default_budget
+from fedbus.agents.core.rounds.protected_settings import with_protected_defaults
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.criterion import AUTO
@@ -124,7 +124,7 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
     if draft.is_on(fields.STOP_AT) and draft.get(fields.BEST_BY) == AUTO:
         # The target is an accuracy, so the result must be the round that has reached it.
         draft = draft.without(fields.BEST_BY)
-    config = with_default_budget(_validated(draft))
+    config = with_protected_defaults(_validated(draft))
 
     # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, at
     # edges, or with real users.

@@ -96,17 +96,41 @@ def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
     [
         ({"noise": 0}, None, "Without differential privacy"),
         ({"noise": 0.5}, None, "too weak for a formal promise"),
-        ({"epsilon": 8, "delta": 0.001}, None, "use `protection.delta=1e-04`"),
         ({"epsilon": 9.5, "delta": 0.0005}, None, "Clients judge ε at δ = 1e-05. There it is 11."),
         ({"epsilon": 8, "noise": 1.1}, None, "stop after round 3 of 10"),
         ({"epsilon": 8}, {"epsilon": 8}, "the two have ε = 12.25"),
-        ({"epsilon": 0.9, "adaptive_clipping": True, "rounds": 100}, None, "it needs 1683 users"),
         ({"epsilon": 8}, {"noise": 0}, "does not cover what the earlier run"),
     ],
 )
 def test_each_weakness_has_one_warning(protection: Any, earlier: Any, warning: str) -> None:
     (line,) = warnings_of(config(**protection), earlier=earlier and config(**earlier)).splitlines()
     assert warning in line
+
+
+@pytest.mark.parametrize(
+    ("protection", "reason"),
+    [
+        ({"epsilon": 8, "delta": 0.001}, "protection.delta=1e-04"),
+        ({"epsilon": 0.9, "adaptive_clipping": True, "rounds": 100}, "needs 1683 users"),
+    ],
+)
+def test_a_void_promise_and_clipping_that_cannot_adapt_are_refused(protection: Any, reason: str) -> None:
+    with pytest.raises(ProtectionConflictError) as refusal:
+        check_protected_start(config(**protection), 10)
+    assert reason in refusal.value.with_hint
+
+
+@pytest.mark.parametrize(("users", "delta"), [(99_999, 1e-5), (100_000, 1e-6)])
+def test_the_default_delta_stays_below_one_over_the_users(users: int, delta: float) -> None:
+    run = config(users, enabled=True)
+    check_protected_start(run, PARAMETERS)
+    assert terms_of(run).delta == pytest.approx(delta)
+
+
+def test_an_asynchronous_run_needs_no_further_setting() -> None:
+    run = resolve_and_check(Draft({"protection": True, "asynchronous": {"buffer": 50}})).config
+    assert run.asynchronous is not None
+    assert run.asynchronous.staleness_exponent == 0
 
 
 def test_the_announced_last_round_is_the_last_one() -> None:
