@@ -19,7 +19,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
-from fedbus.agents.core.rounds.protected_settings import check_protection
+from fedbus.agents.core.rounds.protected_settings import check_protection, with_protected_defaults
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.criterion import AUTO
 from fedbus.agents.core.schemas.draft import Draft, SettingField
@@ -285,7 +285,7 @@ def _check_protection_early(draft: Draft) -> None:
     content.pop("devices", None)
     # Invalid values are refused later, with the other settings.
     with suppress(ValidationError):
-        config = RunConfig.model_validate(content)
+        config = with_protected_defaults(RunConfig.model_validate(content))
         if config.protection is not None:
             check_protection(config, create_strategy(config.strategy, config.strategy_settings), knows_users=False)
 

@@ -24,6 +24,7 @@ from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
@@ -40,6 +41,8 @@ from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from fedbus.tools.run_control.run_toml import settings_toml
 from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.tools.starting.request import OPTIONS, RunRequest
 from tests.support.builders import run_started
 from tests.support.run_options import run_in_file
 
@@ -128,7 +131,8 @@ def test_the_default_delta_stays_below_one_over_the_users(users: int, delta: flo
 
 
 def test_an_asynchronous_run_needs_no_further_setting() -> None:
-    run = resolve_and_check(Draft({"protection": True, "asynchronous": {"buffer": 50}})).config
+    settings = {"protection": True, "asynchronous": {"buffer": 50}, "sources": {"data": DEFAULT_USERS_DATA}}
+    run = RunPreparer().prepare(RunRequest.from_settings(settings, OPTIONS)).config
     assert run.asynchronous is not None
     assert run.asynchronous.staleness_exponent == 0
 
