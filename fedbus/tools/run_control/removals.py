@@ -63,7 +63,8 @@ async def restored_tokens(bus: Bus) -> list[str]:
     if not revoked:
         return []
     now = datetime.now(UTC)
-    return [token.id for token in await bus.tokens.all() if token.id in revoked and not token.ended(now)]
+    valid = {token.id for token in await bus.tokens.all() if not token.ended(now)}
+    return sorted(revoked & valid)
 
 
 async def restore_warning(bus: Bus) -> str:

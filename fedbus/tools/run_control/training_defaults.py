@@ -34,7 +34,8 @@ def defaults_of_model(manifest: ArtifactManifest, chosen: Draft) -> Draft:
 def _default_selection(manifest: ArtifactManifest, chosen: Draft) -> Select | None:
     """Return the examples to train on, or None to leave that to the task type."""
     # A user's misclassified images are too few for a personal model, which then loses to the shared one.
-    has_personal_models = chosen.is_on(fields.PERSONAL) or bool(chosen.get(fields.DITTO))
+    ditto = chosen.get(fields.DITTO)
+    has_personal_models = chosen.is_on(fields.PERSONAL) or bool(ditto)
     if has_personal_models and isinstance(manifest.model, ImageSpec):
         return "all"
     return manifest.train_on
