@@ -22,5 +22,6 @@ def missing_ids(answers: Mapping[str, FitAnswer], outcome: str, *, is_clustered:
         # Beside the others' `patient_id`, a mere `id` may number the visits.
         if not any(answer.counts_persons and answer.ids == "plain" for answer in answers.values()):
             doubtful.add("plain")
-    sites = sorted(site for site, answer in answers.items() if answer.ids in doubtful and not answer.counts_persons)
+    without_repeats = {site: answer.ids for site, answer in answers.items() if not answer.counts_persons}
+    sites = sorted(site for site, ids in without_repeats.items() if ids in doubtful)
     return WORDINGS["single_rows"].in_full(outcome, some_of(sites, _SHOWN_SITES), in_plan=in_plan) if sites else ""

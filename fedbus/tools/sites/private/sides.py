@@ -19,7 +19,7 @@ from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.marks import NONE
 from fedbus.data.wording import number_of
-from fedbus.statistics.fits.formula import Formula, Rows
+from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.noisy.forecast import HELD_OUT_SHARE
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
@@ -42,8 +42,12 @@ def ids_of(source: SiteSource, setup: SiteSetup) -> tuple[str, list[str | None]]
     )
     if not by_evidence:
         return "", [None] * len(table)
-    cells = table.texts(by_evidence[0], "--user")
-    return by_evidence[0], [id_key(cell) if cell and cell.lower() not in NONE else None for cell in cells]
+    column = by_evidence[0]
+    return column, [*map(_id_in, table.texts(column, "--user"))]
+
+
+def _id_in(cell: str | None) -> str | None:
+    return id_key(cell) if cell and cell.lower() not in NONE else None
 
 
 def drawn_alone(count: int, seed: int) -> Mask:
@@ -71,7 +75,13 @@ def are_held_out(rows: Rows, ids: list[str | None], seed: int) -> Mask:
 
 
 def _possible_rows(formula: Formula) -> int:
-    return math.prod(2 if column.is_yes_no else len(column.levels) or _VALUES_OF_A_NUMBER for column in formula.inputs)
+    return math.prod(map(_possible_values, formula.inputs))
+
+
+def _possible_values(variable: Variable) -> int:
+    if variable.is_yes_no:
+        return 2
+    return len(variable.levels) or _VALUES_OF_A_NUMBER
 
 
 def check_held_out(setup: SiteSetup) -> None:
