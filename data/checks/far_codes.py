@@ -21,6 +21,8 @@ _SHORT_SCALE = 2
 _LONG_SCALE = 5
 _ROWS_BEYOND_LONG_SCALE = 3
 """One 9 stands out among values up to 2. Numbers up to 5 may be counts with a long tail, so they need three."""
+_TAIL_SHARE = 0.02
+"""The last answer of a scale and its codes together have more of the rows than this."""
 
 
 def may_be_code(value: float) -> bool:
@@ -49,7 +51,8 @@ def far_codes(values: NDArray[np.float64], counts: NDArray[np.int64], usual: tup
         if code < 0 or not may_be_code(code):
             break
         is_surprising = code > high or counts[:first].sum() >= _MANY_ROWS
-        if is_surprising and _is_far(code, int(counts[first:].sum()), values[:first]):
+        is_plain_number = values[-1] in (7, 8) and _is_dose_or_count(values[:first], counts)
+        if is_surprising and not is_plain_number and _is_far(code, int(counts[first:].sum()), values[:first]):
             highest = values[first:].tolist()
     return lowest + highest
 
@@ -66,6 +69,12 @@ def _negative_codes(values: NDArray[np.float64], low: float) -> list[float]:
     # -1 may continue a scale such as 0, 1, 2.
     begins_scale = nearest == -1 and others[0] <= 1
     return negative if nearest < low and not begins_scale else []
+
+
+def _is_dose_or_count(smaller: NDArray[np.float64], counts: NDArray[np.int64]) -> bool:
+    """Return whether a 7 or an 8 without a 9 is the second of two values, or ends the thin tail of a count."""
+    is_tail = smaller[-1] > _SHORT_SCALE and counts[len(smaller) - 1 :].sum() < _TAIL_SHARE * counts.sum()
+    return len(smaller) == 1 or bool(is_tail)
 
 
 def _is_far(code: float, rows: int, smaller: NDArray[np.float64]) -> bool:

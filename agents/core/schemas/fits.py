@@ -58,6 +58,7 @@ REMARKED_NAME = 50
 """Most characters of an analysis's name in a join."""
 MAX_OUTLINES = 200
 """Most outlines in a join. Together they take less than half of it."""
+MAX_TRENDS = 40
 LARGEST_CODE = 9
 """Larger numbers that differ between sites are more likely their doses or years."""
 WARNING = "Warning: "
@@ -233,6 +234,14 @@ class ColumnOutline(Frozen):
     size: int | None = optional(None, "log2 of the median, rounded down", ge=-2_000, le=2_000)
 
 
+class Trend(Frozen):
+    """A clear correlation at a site between an outcome with two codes and another column of its model."""
+
+    outcome: int = Field(ge=0, lt=10_000, description="index as in an outline")
+    column: int = Field(ge=0, lt=10_000, description="index as in an outline")
+    rises: bool = Field(description="true if the correlation is positive")
+
+
 class FitAnswer(Frozen):
     """A site's answer to a fit. With noise, it has only ``asks``. Sites of earlier versions do not send it."""
 
@@ -245,6 +254,7 @@ class FitAnswer(Frozen):
     outlines: tuple[ColumnOutline, ...] = optional(
         (), "for a plan or a linear model: its columns", max_length=MAX_OUTLINES
     )
+    trends: tuple[Trend, ...] = optional((), "to notice reversed outcomes; none under masks", max_length=MAX_TRENDS)
     guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
     counts_persons: bool = optional(False, "true if its persons have several rows, so that its minimum counts them")
     asks: bool = optional(False, "true unless the site's version guesses at cells that allow two readings")

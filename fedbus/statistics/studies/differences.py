@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import combinations, pairwise
+from typing import NamedTuple
 
 from fedbus.agents.core.schemas.fits import ColumnOutline, FitAnswer
+from fedbus.data.tables.questions import plan_key
 from fedbus.statistics.studies.doubts import ColumnDoubt, is_among
 from fedbus.statistics.studies.plan import StudyPlan
 
@@ -16,6 +18,13 @@ _CONVERT = (
     "the site converts its numbers, or you add this key to the column under [variables], beside any others: "
     "value = 'ifelse(site() == \"SITE\", COLUMN * FACTOR, COLUMN)'"
 )
+
+
+class _Outcome(NamedTuple):
+    """A column at one site: its usual code, and whether it rises with each column with which it clearly correlates."""
+
+    usual: int | None
+    rises: dict[int, bool]
 
 
 def differences_in(plan: StudyPlan, answers: Iterable[FitAnswer], used: Collection[str]) -> Iterator[ColumnDoubt]:
@@ -33,9 +42,13 @@ def stopping(doubts: Iterable[ColumnDoubt], warnings: Sequence[str]) -> Iterator
 def differences_among(columns: Sequence[str], answers: Iterable[FitAnswer]) -> Iterator[ColumnDoubt]:
     """Yield the gravest doubt about each of the columns to whose indices the outlines refer."""
     by_column = defaultdict[int, list[ColumnOutline]](list)
+    outcomes = defaultdict[int, list[_Outcome]](list)
     for answer in answers:
         for outline in answer.outlines:
             by_column[outline.column].append(outline)
+            if outline.spread in ("even", "uneven"):
+                rises = {trend.column: trend.rises for trend in answer.trends if trend.outcome == outline.column}
+                outcomes[outline.column].append(_Outcome(outline.usual, rises))
     for index, name in enumerate(columns):
         outlines = by_column[index]
         if _have_other_codes(outlines):
@@ -44,6 +57,8 @@ def differences_among(columns: Sequence[str], answers: Iterable[FitAnswer]) -> I
             yield ColumnDoubt("units", name, in_plan=_CONVERT, is_weak=not _have_two_sizes(outlines))
         elif _are_reversed(outlines):
             yield ColumnDoubt("reversed", name)
+        elif _have_opposite_trends(outcomes[index]):
+            yield ColumnDoubt("opposite", name, in_plan=_swap_advice(name, outlines))
         elif _is_constant_somewhere(outlines):
             yield ColumnDoubt("constant", name, is_weak=True)
 
@@ -84,6 +99,35 @@ def _are_reversed(outlines: Sequence[ColumnOutline]) -> bool:
         return False
     sites_by_usual = Counter(outline.usual for outline in outlines if outline.usual is not None)
     return len(sites_by_usual) == 2 and min(sites_by_usual.values()) == 1
+
+
+def _have_opposite_trends(sites: Sequence[_Outcome]) -> bool:
+    """Evidence: a site contradicts a trend that most others have, and shares neither such a trend nor their usual code.
+
+    Limits: it misses an outcome without clear trends, and is wrong if a model's only clear effect really reverses.
+    """
+    sites_with = Counter(trend for site in sites for trend in site.rises.items())
+    sites_by_usual = Counter(site.usual for site in sites)
+    half_of_others = (len(sites) - 1) / 2
+    for site in sites:
+        verdicts = set()
+        for column, rises in site.rises.items():
+            alike = sites_with[column, rises] - 1
+            opposite = sites_with[column, not rises]
+            if alike != opposite and max(alike, opposite) >= half_of_others:
+                verdicts.add("alike" if alike > opposite else "opposite")
+        shares_usual_code = site.usual is not None and sites_by_usual[site.usual] - 1 >= half_of_others
+        if verdicts == {"opposite"} and not shares_usual_code:
+            return True
+    return False
+
+
+def _swap_advice(name: str, outlines: Sequence[ColumnOutline]) -> str:
+    total = sum(max((outline.codes for outline in outlines), key=len))
+    operand = name if name.isidentifier() and name.isascii() else f"`{name}`"
+    value = f'ifelse(site() == "SITE", {total} - {operand}, {operand})'
+    line = f"{plan_key(name)} = {{ value = '{value}' }}"
+    return f'find the site in a baseline table with by = "site", and add under [variables]: {line}'
 
 
 def _is_constant_somewhere(outlines: Sequence[ColumnOutline]) -> bool:

@@ -17,6 +17,7 @@ DoubtKind = Literal[
     "units",
     "codes",
     "reversed",
+    "opposite",
     "constant",
     "spellings",
     "no_summary",
@@ -38,6 +39,8 @@ _SENTENCES: dict[DoubtKind, str] = {
     "codes": "The sites seem to use different codes for {columns}.",
     "reversed": "The codes of {columns} may be reversed or different at one site: its most frequent value is uncommon "
     "at the others.",
+    "opposite": "The codes of {columns} may be reversed at a site, where it goes with the other columns in the "
+    "opposite direction.",
     "constant": "At some site, all or nearly all rows have the same value in {columns}, unlike at other sites. It "
     "may have other patients, or use that value for 'not recorded'.",
     "spellings": "The sites may use other spellings or codes for the categories of {columns}, so that one category "
@@ -65,6 +68,8 @@ _REMEDIES: dict[DoubtKind, str] = {
     "units": "the site converts its numbers",
     "codes": _MAP,
     "reversed": _MAP,
+    "opposite": 'the site with the unusual share of events swaps the codes, as with --map "COLUMN:0=1" --map '
+    '"COLUMN:1=0"',
     "spellings": _MAP,
     "constant": "declare that number as missing, or leave the column out",
 }

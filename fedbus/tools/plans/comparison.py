@@ -29,6 +29,8 @@ from fedbus.tools.plans.conversions import conversion_advice
 from fedbus.tools.plans.values import code_text
 
 _SHOWN_SITES = 20
+_MOST_HIDDEN = 0.1
+"""Share of hidden cells up to which a summary shows that its site lacks a word."""
 
 
 class SiteComparison:
@@ -146,10 +148,13 @@ class _ComparedColumn:
             # Words beside declared numbers are the labels of these codes.
             with_words = {site: summary for site, summary in with_words.items() if summary.type == "number"}
         # A site with decimal commas reads 1,0 as 1, so these spellings may well be one category.
-        keys = [*map(_lenient_keys, with_words.values())]
-        sites_with = Counter(key for of_site in keys for key in of_site)
-        are_linked = all(any(sites_with[key] > 1 for key in of_site) for of_site in keys)
-        remarks = Remarks(self._as("spellings", is_weak=are_linked), self._as("spellings", is_weak=True))
+        keys = {site: _lenient_keys(summary) for site, summary in with_words.items()}
+        sites_with = Counter(key for of_site in keys.values() for key in of_site)
+        apart = {site for site, of_site in keys.items() if all(sites_with[key] == 1 for key in of_site)}
+        # The words of a site may be among the rare ones that the others hide.
+        naming_all = {site for site, summary in with_words.items() if summary.hidden <= _MOST_HIDDEN * summary.count}
+        is_clear = any(naming_all - {site} for site in apart)
+        remarks = Remarks(self._as("spellings", is_weak=not is_clear), self._as("spellings", is_weak=True))
         report_spellings(self._name, with_words, remarks)
 
     def _compare_single_values(self) -> None:

@@ -205,6 +205,7 @@ FIT_ANSWER = fits.FitAnswer(
     min_count=results.LARGEST_COUNT,
     remarks=(REMARK,) * fits.MAX_REMARKS,
     outlines=(OUTLINE,) * fits.MAX_OUTLINES,
+    trends=(fits.Trend(outcome=9_999, column=9_999, rises=False),) * fits.MAX_TRENDS,
 )
 REAL_USER = {"examples": results.LARGEST_COUNT, "problem": "unreadable_column"}
 SPECIAL: dict[str, dict[str, Any]] = {

@@ -1,15 +1,18 @@
 """The doubts about a study's sites reach every output of its numbers, with or without summaries."""
 
 import json
+import re
 
 import numpy as np
 import pandas as pd
 import pytest
+import statsmodels.formula.api as smf
 from typer.testing import CliRunner
 
 import fedbus
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH, lines_of
 from fedbus.bus.errors import FedbusError
+from fedbus.data.checks.codes import codes_among
 from fedbus.data.findings import MAX_FINDINGS
 from fedbus.statistics.studies.doubts import ColumnDoubt
 from fedbus.tools.cli.main import app
@@ -187,6 +190,7 @@ def test_masked_sites_outline_only_their_codes(tmp_path):
     run = rehearsed(tmp_path, VARIABLES + COX, {"masked": True})
     joins = [event.data for event in run.events() if event.type.endswith("user.joined")]
     outlines = [outline.model_dump() for joined in joins for outline in joined.fit.outlines]
+    assert not any(joined.fit.trends for joined in joins)
     assert {key for outline in outlines for key in outline} == {"column", "codes"}
 
     shared = fedbus.simulate(sites=write_sites(tmp_path), plan=tmp_path / "plan.toml", masked=True, share_min_count=10)
@@ -206,6 +210,54 @@ def test_reversed_codes_stop_a_linear_model_and_an_additive_one_repeats_the_warn
     table = run.table("coefficients")
     assert "may be reversed" in table.attrs["notes"][0]
     assert table.warning.str.contains("may be reversed").all()
+
+
+def deaths(folder, *, is_reversed):
+    """Write sites with about a third of deaths, which are more common among smokers. Return their files and rows."""
+    tables = {}
+    for site in SITES:
+        rows = rows_of(site, 300).assign(smokes=lambda rows: rows.index % 2)
+        tables[site] = rows.assign(died=(rows.t < 80 + 120 * rows.smokes).astype(int))[["smokes", "chol", "died"]]
+        is_odd = is_reversed and site == "oslo"
+        tables[site].assign(died=tables[site].died ^ int(is_odd)).to_csv(folder / f"{site}.csv", index=False)
+    return {site: folder / f"{site}.csv" for site in SITES}, pd.concat(tables, names=["site"]).reset_index()
+
+
+def test_an_outcome_with_opposite_trends_stops_a_plan_until_the_offered_line_swaps_its_codes(tmp_path):
+    sites, rows = deaths(tmp_path, is_reversed=True)
+    model = '[models.m]\nformula = "died ~ smokes + site"\nfamily = "binomial"\n'
+    (plan := tmp_path / "plan.toml").write_text(model)
+    with pytest.raises(FedbusError, match="codes of 'died' may be reversed") as refused:
+        fedbus.simulate(sites=sites, plan=plan)
+
+    (line,) = re.findall(r"died = \{ value.*?' \}", refused.value.message)
+    plan.write_text(f"[variables]\n{line.replace('SITE', 'oslo')}\n{model}")
+    found = fedbus.simulate(sites=sites, plan=plan).table("coefficients").set_index("name")
+    expected = smf.logit("died ~ smokes + site", rows).fit(disp=False)
+    assert found.estimate["smokes"] == pytest.approx(expected.params["smokes"], abs=1e-5)
+
+
+def test_an_outcome_with_opposite_trends_stops_a_linear_model(tmp_path):
+    sites, _ = deaths(tmp_path, is_reversed=True)
+    (schema := tmp_path / "schema.json").write_bytes(merged_schema(summaries_of(sites), "died")[0])
+    with pytest.raises(FedbusError, match="codes of 'died' may be reversed"):
+        fedbus.simulate(sites=sites, like=schema, model="linear")
+    sites, _ = deaths(tmp_path, is_reversed=False)
+    assert "reversed" not in warnings_of(fedbus.simulate(sites=sites, like=schema, model="linear"))
+
+
+@pytest.mark.parametrize(
+    ("counts", "codes"),
+    [
+        ({1: 300, 8: 300}, []),
+        ({0: 900, 1: 300, 2: 40, 3: 20, 4: 20, 5: 6, 8: 9}, []),
+        ({1: 100, 2: 100, 3: 100, 4: 100, 5: 100, 8: 9}, [8]),
+        ({0: 500, 1: 500, 8: 1}, [8]),
+        ({0: 500, 9: 20}, [9]),
+    ],
+)
+def test_an_8_is_no_code_as_a_second_dose_or_at_the_end_of_a_count(counts, codes):
+    assert codes_among(np.repeat([*counts], [*counts.values()]).astype(float)) == codes
 
 
 def test_a_linear_model_finds_another_unit_beside_declared_codes(tmp_path):

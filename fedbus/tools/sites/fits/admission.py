@@ -8,26 +8,24 @@ schema counts them as missing. Cells that allow two readings stop an additive fi
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
 from typing import NamedTuple
 
 import numpy as np
 
 from fedbus.agents.core.learning.small_cells import Mask
-from fedbus.agents.core.schemas.fits import MAX_OUTLINES, MAX_REMARKS, OBSTACLES, ColumnOutline, FitAnswer, Remark
+from fedbus.agents.core.schemas.fits import MAX_REMARKS, OBSTACLES, FitAnswer, Remark
 from fedbus.data.findings import CODES, REPEATED_PERSONS, Finding
-from fedbus.data.sites.region_columns import has_region_name
 from fedbus.data.tables.questions import Ids
 from fedbus.data.tables.schema import CategoryColumn, ContinuousLabel, NumberColumn, TableSchema, names_of
 from fedbus.data.wording import listed, quoted
 from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.description import LONGEST_NAME
-from fedbus.statistics.fits.formula import LABEL, Formula, Rows
+from fedbus.statistics.fits.formula import LABEL, Formula
 from fedbus.statistics.fits.table_fit import TableFit
 from fedbus.tools.sites.coded_labels import fitting_a_join
 from fedbus.tools.sites.fits.codes import named_codes
 from fedbus.tools.sites.fits.outliers import capped, outlier_cells, with_usual_label
-from fedbus.tools.sites.fits.outlines import outline_of
+from fedbus.tools.sites.fits.outlines import outlines_of_fit
 from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
@@ -107,6 +105,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     # Only a site that sends sums outlines its rows. With a shared minimum, even its frequent codes are secret.
     is_refused = any(remark.kind in OBSTACLES for remark in remarks)
     has_outlines = fit.is_for_estimates and len(run.started.config.sites) > 1 and not (is_refused or is_shared)
+    outlines, trends = outlines_of_fit(rows.used, setup, run) if has_outlines else ((), ())
     label_index = read.rows.formula.index_of(LABEL)
     counts_unlisted = fit.is_for_estimates and label_index in stops
     return Admission(
@@ -123,26 +122,13 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
             stops_for_doubts=True,
             has_clusters=has_clusters,
             ids=_ids(read, run.dataset.table) if fit.is_for_estimates else None,
-            outlines=tuple(islice(_outlines(rows.used, setup, run), MAX_OUTLINES)) if has_outlines else (),
+            outlines=outlines,
+            trends=trends,
             labels=fitting_a_join(read.labels),
         ),
         small_cells=[cell.counts for cell in (*cells, *outliers)],
         invalid_values=[*(found.evidence for found in _code_findings(read, fit)), *_invalid_values_in_words(read)],
     )
-
-
-def _outlines(rows: Rows, setup: SiteSetup, run: SiteRun) -> Iterator[ColumnOutline]:
-    """Yield the outlines of the columns of numbers, except those whose differences the schema accepts."""
-    schema = run.dataset.table
-    assert schema is not None
-    numbers = [entry for entry in (*schema.columns, schema.label) if isinstance(entry, NumberColumn | ContinuousLabel)]
-    doubted = {entry.name for entry in numbers if "differences" not in entry.accept}
-    compared = {name for name in doubted if not has_region_name(name)}
-    for index, (variable, values) in enumerate(zip(rows.formula.variables, rows.columns, strict=True)):
-        if variable.name in compared and (
-            outline := outline_of(index, values, rows.persons, setup, run, is_number=True)
-        ):
-            yield outline
 
 
 def _without_outstanding_numbers(read: ReadRows, is_offered: Mask, min_count: int) -> tuple[ReadRows, frozenset[int]]:

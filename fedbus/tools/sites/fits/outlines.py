@@ -1,19 +1,25 @@
 """Outline a site's columns for its join, so that other codes and units are found even without a summary.
 
 An outline rests only on values that at least the site's minimum of persons share. Under masks it has only the codes,
-because the other parts are rough versions of the sums that the masks hide.
+because the other parts, and the trends of an outcome, are rough versions of the sums that the masks hide.
 """
 
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator, Mapping
+from itertools import islice
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.agents.core.schemas.fits import LARGEST_CODE, ColumnOutline
+from fedbus.agents.core.schemas.fits import LARGEST_CODE, MAX_OUTLINES, MAX_TRENDS, ColumnOutline, Trend
 from fedbus.data.person_counts import Persons
+from fedbus.data.sites.region_columns import has_region_name
+from fedbus.data.sites.sums import number_in
+from fedbus.data.tables.schema import CategoryColumn, ContinuousLabel, NumberColumn
+from fedbus.statistics.fits.formula import Rows
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 
 _MOST_ROWS = 20_000
@@ -29,8 +35,65 @@ _MINIMA_FOR_CONSTANT = 10
 """With so many times the minimum, fewer other cells than the minimum leave a column nearly constant."""
 _WIDEST_QUARTILES = 8
 """Largest ratio of the quartiles. The median of more skewed numbers varies too much between sites."""
+_CLEAR_ERRORS = 2.33
+"""Standard errors from which a correlation is clear. Chance gives a certain sign at one site of 100."""
 _PAIRS: dict[tuple[int, ...], tuple[int, ...]] = {(0,): (0, 1), (2,): (1, 2)}
 """The pair that stands in for a single frequent code, which would tell that the other one is rare."""
+
+
+def outlines_of_fit(rows: Rows, setup: SiteSetup, run: SiteRun) -> tuple[tuple[ColumnOutline, ...], tuple[Trend, ...]]:
+    """Return the outlines of a linear model's numbers and coded outcomes, and the trends of these outcomes."""
+    schema = run.dataset.table
+    assert schema is not None
+    declared = (*schema.columns, schema.label, *schema.further_outcomes.values())
+    compared = {entry.name: entry for entry in declared if "differences" not in entry.accept}
+    outlines = []
+    inputs = {}
+    for index, (variable, values) in enumerate(zip(rows.formula.variables, rows.columns, strict=True)):
+        entry = compared.get(variable.name)
+        if entry is None or has_region_name(entry.name):
+            continue
+        is_input = index < len(rows.formula.inputs)
+        if is_input and (not isinstance(entry, CategoryColumn) or len(entry.categories) == 2):
+            inputs[index] = values
+        is_number = isinstance(entry, NumberColumn | ContinuousLabel)
+        if is_number or not is_input:
+            numbers = as_codes(values, variable.levels) if variable.levels else values
+            outlines.append(outline_of(index, numbers, rows.persons[: len(numbers)], setup, run, is_number=is_number))
+    found = tuple(islice(filter(None, outlines), MAX_OUTLINES))
+    outcomes = [outline for outline in found if outline.column >= len(rows.formula.inputs)]
+    trends = [
+        trend
+        for outline in outcomes
+        for trend in trends_of(outline, rows.columns[outline.column], inputs, rows.persons, setup)
+    ]
+    return found, tuple(trends[:MAX_TRENDS])
+
+
+def as_codes(indices: Floats, categories: tuple[str, ...]) -> Floats:
+    """Return the number of each row's category, or no rows if the categories are words."""
+    codes = [*map(number_in, categories)]
+    if not codes or None in codes:
+        return indices[:0]
+    filled = np.where(np.isfinite(indices), indices, len(codes)).astype(np.intp)
+    return np.array([*codes, np.nan], np.float64)[filled]
+
+
+def trends_of(
+    outline: ColumnOutline, outcome: Floats, inputs: Mapping[int, Floats], persons: Persons, setup: SiteSetup
+) -> Iterator[Trend]:
+    """Yield the clear correlations of an outcome with the ``inputs``, which are by index, if it has two codes."""
+    if len(outline.codes) != 2 or outline.spread not in ("even", "uneven"):
+        return
+    for index, values in inputs.items():
+        is_filled = np.isfinite(outcome) & np.isfinite(values)
+        count = persons.count(is_filled)
+        if count < max(_FEWEST_CELLS, _MINIMA_FOR_SHARES * setup.min_count):
+            continue
+        pair = np.array([outcome[is_filled], values[is_filled]])
+        correlation = np.corrcoef(pair)[0, 1] if np.ptp(pair, axis=1).all() else 0
+        if abs(correlation) * math.sqrt(count) >= _CLEAR_ERRORS:
+            yield Trend(outcome=outline.column, column=index, rises=bool(correlation > 0))
 
 
 def outline_of(

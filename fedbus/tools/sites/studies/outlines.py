@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-import numpy as np
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.agents.core.schemas.fits import ColumnOutline
+from fedbus.agents.core.schemas.fits import ColumnOutline, Trend
 from fedbus.data.sites.region_columns import has_region_name
-from fedbus.data.sites.sums import number_in
-from fedbus.statistics.studies.plan import DeclaredColumn
-from fedbus.tools.sites.fits.outlines import outline_of
+from fedbus.statistics.studies.expressions import columns_of
+from fedbus.statistics.studies.plan import DeclaredColumn, ModelEntry
+from fedbus.statistics.studies.plan_checks import analysed_in
+from fedbus.tools.sites.fits.outlines import as_codes, outline_of, trends_of
 from fedbus.tools.sites.studies.admission import StudyAdmission
 
 
@@ -35,12 +35,35 @@ def outlines_of(admission: StudyAdmission) -> Iterator[ColumnOutline]:
                 yield outline
 
 
+def trends_in_plan(admission: StudyAdmission, outlines: Sequence[ColumnOutline]) -> Iterator[Trend]:
+    """Yield the trends of the outlined outcomes, with the other columns of the models that the site answers."""
+    plan = admission.plan
+    frame = admission.read.frame
+    companions = defaultdict[str, set[str]](set)
+    for entry, part in zip(plan.entries, admission.parts, strict=True):
+        if isinstance(entry, ModelEntry) and part is not None:
+            outcome = entry.regression.event or entry.regression.outcome
+            for name in columns_of(outcome.expression):
+                companions[name].update(columns_of(*(variable.expression for variable in analysed_in(entry))))
+    # As for an outline, a guessed word must not show.
+    guessed = () if admission.run.has_approved_small_cells else admission.read.guessed
+    for outline in outlines:
+        name = plan.columns[outline.column].name
+        inputs = {
+            index: frame.columns[column.name]
+            for index, column in enumerate(plan.columns)
+            if column.name in companions[name] - {name, *guessed} and _has_comparable_order(column)
+        }
+        yield from trends_of(outline, frame.columns[name], inputs, frame.persons, admission.setup)
+
+
+def _has_comparable_order(column: DeclaredColumn) -> bool:
+    is_ordered = column.type in ("number", "yes-no") or len(column.categories) == 2
+    return is_ordered and "differences" not in column.accept and not has_region_name(column.name)
+
+
 def _numbers_of(column: DeclaredColumn, values: Floats) -> Floats:
     """Return the cells as numbers. Words, dates and ids give none."""
     if column.type in ("number", "yes-no"):
         return values
-    codes = [number_in(category) for category in column.categories]
-    if not codes or None in codes:
-        return values[:0]
-    indices = np.where(np.isfinite(values), values, len(codes)).astype(np.intp)
-    return np.array([*codes, np.nan], np.float64)[indices]
+    return as_codes(values, column.categories)

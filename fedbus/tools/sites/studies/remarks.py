@@ -10,6 +10,7 @@ from fedbus.agents.core.schemas.fits import (
     BEYOND_APPROVAL,
     MAX_OUTLINES,
     MAX_REMARKS,
+    MAX_TRENDS,
     OBSTACLES,
     REMARKED_NAME,
     FitAnswer,
@@ -23,7 +24,7 @@ from fedbus.tools.sites.coded_labels import fitting_a_join
 from fedbus.tools.sites.participant import OwnCells
 from fedbus.tools.sites.studies.admission import StudyAdmission
 from fedbus.tools.sites.studies.numbering import numbered
-from fedbus.tools.sites.studies.outlines import outlines_of
+from fedbus.tools.sites.studies.outlines import outlines_of, trends_in_plan
 
 MAX_ANSWER_BYTES = 60_000
 """The gateway takes a join of 64 KiB."""
@@ -41,6 +42,7 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
     names = tuple(short(entry.name, REMARKED_NAME) for entry in admission.plan.entries) if admission.waits else ()
     in_full = [*dict.fromkeys(remark for remark, _ in found)][:MAX_REMARKS]
     outlines = tuple(islice(outlines_of(admission), MAX_OUTLINES))
+    trends = tuple(islice(trends_in_plan(admission, outlines), MAX_TRENDS))
     is_settled = any("single_rows" in column.accept for column in admission.plan.columns)
     ids = None if is_settled else admission.read.source.ids
     while True:
@@ -54,6 +56,7 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
             remarks=tuple(remarks[:MAX_REMARKS]),
             analyses=names,
             outlines=outlines,
+            trends=trends,
             has_approved_small_cells=admission.run.has_approved_small_cells,
             asks=True,
             stops_for_doubts=True,

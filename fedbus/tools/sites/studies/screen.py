@@ -37,7 +37,10 @@ from fedbus.tools.sites.studies.plain_words import PlainWords, cell_in_words, na
 _TYPES = {"number": "numbers", "yes-no": "yes or no", "date": "dates", "id": "only groups the rows, and never leaves"}
 _FAMILIES: dict[ModelFamily, str] = {"gaussian": "linear", "binomial": "logistic", "poisson": "Poisson", "cox": "Cox"}
 _OUTLINES = "sends to compare codes and units, for each column of numbers: its frequent codes, such as 0/1 or 1/2"
-_UNMASKED_OUTLINES = "; whether one value has most or nearly all rows, and which code; the median, within a factor of 2"
+_UNMASKED_OUTLINES = (
+    "; whether one value has most or nearly all rows, and which code; the median, within a factor of 2; for an outcome "
+    "with two codes, the signs of its clear correlations"
+)
 
 
 def checked_study(content: bytes) -> StudyModel:
