@@ -7,7 +7,7 @@
 import type { TrainerEvent } from '../training/trainer';
 
 type Guessed = Extract<TrainerEvent, { readonly type: 'guessed' }>;
-type GuessRequest = { readonly run: string; guesses: Guessed['guesses'] | null };
+type GuessRequest = { readonly run: string; readonly series: number; guesses: Guessed['guesses'] | null };
 
 export class OwnGuesses {
   #lastId = 0;
@@ -20,11 +20,16 @@ export class OwnGuesses {
   idFor(run: string, shard: Uint8Array): number {
     // Reuse the record, so that the predictions of the run's previous model stay on screen until the new ones arrive.
     const earlier = this.#requests.get(shard);
-    const request = earlier?.run === run ? earlier : { run, guesses: null };
+    const request = earlier?.run === run ? earlier : { run, series: this.#lastId, guesses: null };
     this.#requests.set(shard, request);
     this.#lastId += 1;
     this.#waiting.set(this.#lastId, request);
     return this.#lastId;
+  }
+
+  /** Return the number that all requests for this shard and its latest run share. Call `idFor` first. */
+  seriesOf(shard: Uint8Array): number {
+    return this.#requests.get(shard)!.series;
   }
 
   /** Store the worker's reply with its request. Null, and a reply that was already stored, are ignored. */
@@ -32,7 +37,10 @@ export class OwnGuesses {
     const request = reply && this.#waiting.get(reply.id);
     if (!request) return;
     request.guesses = reply.guesses;
-    this.#waiting.delete(reply.id);
+    // The worker has skipped the earlier requests that still wait.
+    for (const [id, waiting] of this.#waiting) {
+      if (waiting === request && id <= reply.id) this.#waiting.delete(id);
+    }
   }
 
   /** Return the latest predictions for this run and shard, or null without any. */

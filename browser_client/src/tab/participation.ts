@@ -77,7 +77,8 @@ export class Participation extends TabClient {
    * that `spec` describes. `guessesFor` returns the predictions once they have arrived.
    */
   guess(run: string, spec: Ref, shard: Uint8Array<ArrayBuffer>, model?: Ref): void {
-    this.trainer.post({ type: 'guess', id: this.#guesses.idFor(run, shard), spec, model, shard });
+    const id = this.#guesses.idFor(run, shard);
+    this.trainer.post({ type: 'guess', id, series: this.#guesses.seriesOf(shard), spec, model, shard });
   }
 
   /** Return the predictions for a shard by the newest model of the run that has made some, or null without any. */

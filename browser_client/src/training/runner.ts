@@ -47,6 +47,8 @@ export class TaskRunner {
   /** The run that `#shards` belongs to, and the bytes of all shards loaded for it, including those beyond the limit. */
   #kept = { run: '', bytes: 0 };
   #progressAt = -Infinity;
+  /** The id of the newest guess of each series. */
+  readonly #newestGuesses = new Map<number, number>();
   /** The end of the chain of work. Tasks and predictions share the engine, so they must not overlap. */
   #queue: Promise<void> = Promise.resolve();
 
@@ -229,7 +231,11 @@ export class TaskRunner {
    */
   guess(command: GuessCommand): Promise<void> {
     const { own } = this.#admission;
-    this.#queue = this.#queue.then(() => this.#guess(command, own));
+    const { id, series } = command;
+    if (series !== undefined) this.#newestGuesses.set(series, id);
+    // Models can arrive faster than they predict, and a backlog of guesses would hold up the tasks.
+    const isOutdated = (): boolean => series !== undefined && this.#newestGuesses.get(series) !== id;
+    this.#queue = this.#queue.then(() => (isOutdated() ? undefined : this.#guess(command, own)));
     return this.#queue;
   }
 

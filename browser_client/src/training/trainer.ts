@@ -54,6 +54,8 @@ export type TrainerCommand =
   | {
       readonly type: 'guess';
       readonly id: number;
+      /** Of the commands of one series that wait, only the newest gets a reply. */
+      readonly series?: number;
       /** The round's `TaskSpec`, which names the base model that the round starts from. */
       readonly spec: Ref;
       readonly shard: Uint8Array<ArrayBuffer> | null;

@@ -422,6 +422,15 @@ describe('the task runner', () => {
     expect(setup.calls).not.toContain('step');
   });
 
+  test('answers only the newest waiting guess of each series, so that no backlog holds up a task', async () => {
+    const setup = new Setup();
+    const shard = shardOf({ count: 1, height: 1, width: 1, channels: 1, data: Uint8Array.of(9) });
+    const guess = (series: number, id: number): Promise<void> =>
+      setup.runner.guess({ type: 'guess', id, series, spec: setup.spec(), shard });
+    await Promise.all([0, 0, 1, 0].map(guess));
+    expect(setup.events.flatMap((event) => (event.type === 'guessed' ? event.id : []))).toEqual([2, 3]);
+  });
+
   test('downloads the data of the next task in advance', async () => {
     const setup = new Setup();
     const [first, second] = [setup.task([0]), setup.task([0, 1])];
