@@ -28,6 +28,9 @@ export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
   );
 }
 
+/** Write a value without separators of thousands, because it may be a year. */
+const plain = (value: number): number => Number(value.toPrecision(6));
+
 /**
  * The distribution of the labels: a histogram for a regression, or else a table of classes. The summary lists only the
  * most frequent classes, and `class_count` is the number of all.
@@ -39,7 +42,7 @@ export function Labels({ summary }: { summary: DataSummary }): JSX.Element | nul
     return (
       <Card title="Regression target" id="labels">
         <p>
-          <ExternalText>{label}</ExternalText> is a number from {counted(numeric.low)} to {counted(numeric.high)}.
+          <ExternalText>{label}</ExternalText> is a number from {plain(numeric.low)} to {plain(numeric.high)}.
         </p>
         <div class="histogram" role="img" aria-label={`Distribution of ${label}`}>
           {numeric.bars.map((height, index) => (
