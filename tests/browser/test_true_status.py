@@ -207,7 +207,7 @@ async def test_an_outage_during_training_replaces_the_estimate(
     async with started_server(tmp_path, client_page) as server:
         await server.start("helper")
         await server.start("client")
-        async with viewed_run(server, chromium, "shop", "--protect") as views:
+        async with viewed_run(server, chromium, "shop", "--protect", "--force") as views:
             for victim in ("aggregator", "helper"):
                 await expect(views.run_page.locator("#run-status")).to_contain_text("to go", timeout=1000 * DEADLINE_S)
                 async with server.outage(victim, signal.SIGKILL):
