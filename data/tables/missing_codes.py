@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.tables.marks import NO_CELLS, YES_CELLS
 from fedbus.data.tables.table import as_text
 
 Numbers = NDArray[np.float64]
@@ -17,6 +18,7 @@ _USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
 """Numbers that questionnaires use as codes, such as 97, 98, 99, 777, 888 and -999.9."""
 _LABEL_CODE = re.compile(r"-(9{2,}[6-9]?|8{2,}|7{2,})|9{3,}")
 """Those of them that are hardly ever classes, unlike 99 for "other" and the aircraft 777."""
+_UNKNOWN = ("unknown", "missing", "k.a.")
 _MAX_ADJACENT_CODES = 3
 """Most codes at one end of a column, such as 97 for "refused", 98 for "unknown" and 99 for "no answer"."""
 _MIN_ROWS_PER_CODE = 3
@@ -74,9 +76,17 @@ def _is_customary(value: float) -> bool:
 
 
 def codes_among_labels(labels: Collection[str | None]) -> set[str]:
-    """Return the classes that are codes such as -99, unless another class is a number of several digits too."""
+    """Return the classes that stand for a missing label.
+
+    These are codes such as -99, unless another class is a number of several digits too, and "unknown" beside two
+    classes that mean yes and no.
+    """
     named = {label for label in labels if label is not None}
     codes = {label for label in named if _LABEL_CODE.fullmatch(label)}
+    unknown = {label for label in named if label.lower() in _UNKNOWN}
+    answers = {label.lower() for label in named - codes - unknown}
+    if len(answers) == 2 and answers & YES_CELLS and answers & NO_CELLS:
+        codes |= unknown
     others = named - codes
     has_similar = any(re.fullmatch(r"-?\d{2,}", label) for label in others)
     return codes if len(others) > 1 and not has_similar else set()

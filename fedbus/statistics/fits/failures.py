@@ -57,6 +57,8 @@ def check_rows(description: Description) -> None:
         same = f"the label {quoted(label.variable.name)} is the same in all rows"
         if label.merging:
             raise FitFailedError(f"{same}, because no site has --min-count rows of another class; ask for a lower one")
+        if description.totals.incomplete:
+            raise too_few_rows(description, f"{same} that are complete")
         raise FitFailedError(f"{same}; choose another one")
 
 

@@ -72,6 +72,8 @@ class LinearFit(TableFit):
         """
         label = description.label
         for name, count in zip(label.variable.levels, label.counts, strict=True):
+            if not count and description.totals.incomplete > description.totals.rows:
+                raise failures.too_few_rows(description, f"no complete row has the class {quoted(name)}")
             if not count:
                 raise FitFailedError(f"no row of the fit has the class {quoted(name)}; remove it from the schema")
         constant = [tally for tally in description.inputs if tally.is_constant]

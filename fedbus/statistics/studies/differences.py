@@ -123,7 +123,8 @@ def _have_opposite_trends(sites: Sequence[_Outcome]) -> bool:
 
 
 def _swap_advice(name: str, outlines: Sequence[ColumnOutline]) -> str:
-    total = sum(max((outline.codes for outline in outlines), key=len))
+    pairs = [outline.codes for outline in outlines if len(outline.codes) == 2]
+    total = sum(pairs[0]) if pairs else 1
     operand = name if name.isidentifier() and name.isascii() else f"`{name}`"
     value = f'ifelse(site() == "SITE", {total} - {operand}, {operand})'
     line = f"{plan_key(name)} = {{ value = '{value}' }}"

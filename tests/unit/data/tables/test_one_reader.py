@@ -216,6 +216,20 @@ def test_a_mostly_empty_column_is_imputed_and_named_like_a_missing_category(tmp_
     assert "imputed missing values in lab (108), sex (40)" in found.notes
 
 
+@pytest.mark.parametrize(
+    ("labels", "marks", "classes"),
+    [
+        ("no yes unknown", None, ("no", "yes")),
+        ("0 1 Unknown", None, ("0", "1")),
+        ("no yes unknown", "class", ("no", "unknown", "yes")),
+        ("cat dog unknown", None, ("cat", "dog", "unknown")),
+    ],
+)
+def test_unknown_beside_yes_and_no_is_a_missing_label(labels, marks, classes, tmp_path):
+    rows = "".join(f"{row * row % 17},{label}\n" for row, label in enumerate(labels.split() * 10))
+    assert prepared(f"x,label\n{rows}", tmp_path, label_marks=marks).users.classes == classes
+
+
 def test_a_row_of_units_is_no_example(tmp_path):
     rows = "".join(f"{row},{20 + row * 7 % 50},{row * 11 % 90}.5,{row % 2}\n" for row in range(2, 40))
     found = prepared(f"visit,age,sugar,label\n1,years,mg/dl,0/1\n{rows}", tmp_path)
