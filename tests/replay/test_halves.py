@@ -10,8 +10,11 @@ from pathlib import Path
 
 import pytest
 
+import fedbus
+from fedbus.agents.core.learning.evaluation import details_of
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves
+from fedbus.agents.runtime import pooling
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
@@ -20,8 +23,12 @@ from fedbus.tools.experiments.scores import read_scores
 from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
+from fedbus.tools.sites.common_schema import merged_schema
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.summaries import summary_of
 from fedbus.tools.views.run import RunView
 from tests.support.small_data import sources
+from tests.support.text_sites import CLASSES, built_encoder, write_messages
 
 
 @pytest.fixture(scope="module")
@@ -86,6 +93,27 @@ def test_other_results_of_a_class_on_that_half_are_noticed(path: Path) -> None:
     assert found() == ["the details of round 2"]
     del details["report_counts"]
     assert found() == []
+
+
+@pytest.mark.large
+def test_sites_replay_without_the_counts_on_that_half(built_once, tmp_path, monkeypatch) -> None:
+    omitted = []
+
+    def earlier_details(*arguments):
+        details = details_of(*arguments)
+        omitted.append(details.report_counts)
+        return details.model_copy(update={"report_counts": None})
+
+    sites = {"lyon": tmp_path / "lyon.csv"}
+    write_messages(sites["lyon"], 0, dict.fromkeys(CLASSES, 70))
+    schema = tmp_path / "schema.json"
+    schema.write_bytes(merged_schema({"lyon": summary_of(SiteSetup(sites["lyon"]))}, "label")[0])
+    artifacts = built_encoder(built_once) / "artifacts"
+    with monkeypatch.context() as patch:
+        patch.setattr(pooling, "details_of", earlier_details)
+        run = fedbus.simulate(sites=sites, like=schema, model=artifacts, approve_small_cells=True, updates=True)
+    assert any(omitted)
+    assert run.replay().differences == []
 
 
 def test_a_recording_with_or_without_halves_is_accepted(path: Path) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from numbers import Real
@@ -57,7 +57,7 @@ from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.workspace import Workspace
 
 IMBALANCE = 2
-"""Classes are imbalanced if the largest has more than this multiple of the smallest one's examples."""
+"""Classes are imbalanced if the largest has clearly more than this multiple of the smallest one's examples."""
 
 
 class _Conversion(NamedTuple):
@@ -263,8 +263,14 @@ def with_criterion(request: RunRequest) -> RunRequest:
     if dataset.has_windows or dataset.continuous_label or len(dataset.classes) > MAX_DENSE_CLASSES:
         return request
     sizes = Counter(entry.label for entry in dataset.entries if entry.label is not None).values()
-    is_imbalanced = max(sizes, default=0) > IMBALANCE * min(sizes, default=0)
-    return request.with_defaults(fields.BEST_BY.to(AUTO)) if is_imbalanced else request
+    return request.with_defaults(fields.BEST_BY.to(AUTO)) if sizes and _is_imbalanced(sizes) else request
+
+
+def _is_imbalanced(sizes: Collection[int]) -> bool:
+    """Return whether these sizes of classes differ by ``IMBALANCE``, and by more than a small sample explains."""
+    excess = max(sizes) - IMBALANCE * min(sizes)
+    standard_error = math.sqrt(max(sizes) + IMBALANCE**2 * min(sizes))
+    return excess > 2 * standard_error
 
 
 def _trial_config(request: RunRequest) -> RunConfig:

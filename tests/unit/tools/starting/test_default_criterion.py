@@ -17,7 +17,7 @@ from fedbus.tools.starting.server_data import with_criterion
     ("ill", "settings", "criterion"),
     [
         (20, {}, "auto"),
-        (45, {}, None),
+        (30, {}, None),
         (20, {"best_by": "accuracy"}, "accuracy"),
         (20, {"labelling": {"provider": "openai"}}, None),
     ],
