@@ -90,7 +90,8 @@ class RunSettings(TypedDict, total=False):
     best_by: str
     """Criterion for the best round and for stopping early: accuracy (R² in a regression), loss, or the mean over the
     classes of precision, recall, f1 or auc. Add a class to count only that one, as in recall:fraud. For any mean that
-    own code returns, write max:NAME or min:NAME. Default: accuracy."""
+    own code returns, write max:NAME or min:NAME. auto is AUC minus loss, and the default if the server's training data
+    have imbalanced classes. Default: accuracy."""
     stop_after: int | None
     """Complete the run after this many rounds without a better value of the criterion. 0: never."""
     stop_at: float | None
@@ -306,8 +307,8 @@ class TrainingSettings(TypedDict, total=False):
     augmentations: int
     """Augmented copies of each misclassified image that is trained on. Default: 6, or 0 with batches."""
     train_on: Literal["misclassified", "mismatched", "all"] | None
-    """Examples to train on: misclassified (prediction differs from label) or all. Default: misclassified for image
-    classifiers that already know their classes, else all."""
+    """Examples to train on: misclassified (prediction differs from label) or all. Default: misclassified for shared
+    image classifiers that already know their classes, else all."""
     select: Literal["misclassified", "mismatched", "all"] | None
     """The name of train_on in events."""
     batch_size: int | None
@@ -383,7 +384,8 @@ class ProtectionSettings(TypedDict, total=False):
     """Privacy budget ε of each user for the whole run; smaller is more private. It determines the noise, and the run
     stops when it is spent. Default: 8, unless --noise is set."""
     delta: float
-    """The δ of (ε, δ)-differential privacy. Keep it far below 1 / users. Default: 1e-05."""
+    """The δ of (ε, δ)-differential privacy, below 1 / users. From 100,000 users on, the default is 0.1 / users.
+    Default: 1e-05."""
     noise: float | None
     """Noise multiplier: the standard deviation of each helper's noise, divided by the largest norm of an update.
     Default: what --epsilon needs."""
@@ -426,8 +428,7 @@ class SourcesSettings(TypedDict, total=False):
     """A pretrained model for photos or texts, or additive or linear for a table. Take additive for predictions, and
     linear for odds or hazard ratios. Both come from sums, at sites or in a simulation. For photos: a pretrained
     classifier on the Hugging Face hub, such as google/vit-base-patch16-224, or a folder written by save_pretrained. For
-    texts with labels: an encoder, such as sentence-transformers/all-MiniLM-L6-v2. It is built once, and kept. A head
-    with the classes of ImageNet gets the demo's strategy, encoding and corrections."""
+    texts with labels: an encoder, such as sentence-transformers/all-MiniLM-L6-v2. It is built once, and kept."""
     held_out: str | PathLike[str] | None
     """Data for evaluation: a prepared dataset, or files like those of the users. Default: the folder held_out next to
     that of the data."""

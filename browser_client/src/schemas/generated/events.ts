@@ -609,6 +609,10 @@ export const ColumnOutline = record({
 });
 export type ColumnOutline = Checked<typeof ColumnOutline>;
 
+/** A clear correlation at a site between an outcome with two codes and another column of its model. */
+export const Trend = record({ outcome: integer(0), column: integer(0), rises: flag });
+export type Trend = Checked<typeof Trend>;
+
 /** A site's answer to a fit. */
 export const FitAnswer = record({
   min_count: integer(0),
@@ -616,6 +620,7 @@ export const FitAnswer = record({
   analyses: withDefault(list(text()), []),
   has_approved_small_cells: withDefault(flag, false),
   outlines: withDefault(list(ColumnOutline), []),
+  trends: withDefault(list(Trend), []),
   guards_label: withDefault(flag, false),
   counts_persons: withDefault(flag, false),
   stops_for_doubts: withDefault(flag, false),
