@@ -77,7 +77,7 @@ class LearnedClasses:
                 self._add(data.labels or None)
             elif isinstance(data, UpdateSubmitted) and data.metrics.own_examples:
                 # Own code gets the examples of its task from fedbus. A function of a program may have others.
-                self._add(() if self._started.config.code_digest else None)
+                self._add(() if self._started.config.learning.has_own_training else None)
 
     def _add(self, labels: Iterable[int | None] | None) -> None:
         if labels is None:
