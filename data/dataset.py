@@ -89,12 +89,16 @@ class ExampleFormat(NamedTuple):
 
 
 class ExampleEntry(Frozen):
-    """One example: its unique id, the file or row that it came from, and its class and its owner (`user`) if known."""
+    """One example: its unique id, the file or row that it came from, and its class and its owner (`user`) if known.
+
+    Training rows of a table have a number for their `person`, if persons recur.
+    """
 
     id: Annotated[str, Field(min_length=1, max_length=MAX_ID)]
     source: Annotated[str, Field(max_length=MAX_SOURCE)]
     label: str | None = None
     user: Annotated[str, Field(max_length=MAX_ID)] | None = Field(default=None, exclude_if=is_none)
+    person: int | None = Field(default=None, exclude_if=is_none)
 
 
 class SkippedEntry(Frozen):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -91,6 +92,20 @@ def column_of_persons(origin: Origin, options: SourceOptions, find_persons: Find
     """Return the column whose persons a split keeps whole, if there is one."""
     found = _find([origin], options, find_persons)
     return found[1] if found else None
+
+
+def with_person_numbers(examples: Examples, options: SourceOptions, find_persons: FindPersons) -> Examples:
+    """Return the rows of a table with a number for each entry's person, by which a linear model clusters its errors."""
+    origin = examples.origin
+    # Persons recur however the test set was chosen.
+    options = replace(options, split=None, latest=None)
+    found = _find([origin], options, find_persons) if origin and examples.table else None
+    if found is None:
+        return examples
+    users = users_to_hold_out([entry.user for entry in examples.entries], origin, options, find_persons)
+    persons = groups_of(zip(users, found[0].tolist(), strict=True)).tolist()
+    numbered = zip(examples.entries, persons, strict=True)
+    return replace(examples, entries=[entry.model_copy(update={"person": person}) for entry, person in numbered])
 
 
 def without_related(

@@ -28,7 +28,7 @@ from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.earlier import EarlierDataset, read_earlier
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.preparing.related import related_examples, without_related
+from fedbus.data.preparing.related import related_examples, with_person_numbers, without_related
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.sites.persons import find_persons
@@ -247,6 +247,7 @@ def _prepare_examples(
     are_own_images = parts[0].form.name == "images" and share is not None
     if len(parts) > 1 and (are_own_images or _are_rows_or_texts(parts[0])):
         parts[1] = _in_halves(parts[1], parts[0], request)
+    parts[0] = with_person_numbers(parts[0], request, find_persons)
     is_scaled = request.standardise
     if is_scaled is None:
         # Artifacts may have been built for values as they are, so a model's data are only scaled on request.
