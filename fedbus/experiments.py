@@ -164,7 +164,8 @@ class Comparison(_Experiment):
         verdict: The result as a sentence.
         mean: Mean difference B minus A. Accuracies are fractions of 1. For a metric such as ``megabytes-until-0.8``,
             it is NaN if a run never reached the target.
-        low, high: Ends of the 95% confidence interval of the mean, or None with fewer than three seeds.
+        low, high: Ends of the 95% confidence interval of the mean, or None with fewer than three seeds, or if all
+            give the same difference.
         notes: What a reader of the result has to know, as sentences.
         problems: Why runs failed, by their names. Their seeds do not count.
     """

@@ -21,6 +21,8 @@ MIN_PAIRS = 3
 """Fewest pairs for which an interval is given. With two, the critical t value is 12.7, so the interval is useless."""
 ROUNDING = 1e-12
 """Means below this are 0: float64 numbers up to 1 have rounding errors of about 1e-16 each."""
+_SAME = 1e-6
+"""Differences that vary by less than this share of the results are equal, except for the rounding of float32."""
 
 
 def _critical(pairs: int) -> float:
@@ -80,7 +82,8 @@ class PairedDifference:
 
     Attributes:
         mean: the mean difference.
-        low, high: the confidence interval of the mean, or None with fewer than ``MIN_PAIRS`` pairs.
+        low, high: the confidence interval of the mean, or None with fewer than ``MIN_PAIRS`` pairs, or if all
+            differences are equal.
         deviation: standard deviation of the differences; 0 for a single one.
     """
 
@@ -109,7 +112,9 @@ def paired_difference(first: Sequence[float], second: Sequence[float]) -> Paired
     if abs(mean) < ROUNDING:
         mean = 0.0
     deviation = statistics.stdev(differences) if len(differences) > 1 else 0.0
-    if len(differences) < MIN_PAIRS:
+    if deviation < _SAME * max(map(abs, (*first, *second))):
+        deviation = 0.0
+    if len(differences) < MIN_PAIRS or deviation == 0:
         return PairedDifference(len(differences), mean, deviation)
     half = _margin(deviation, len(differences))
     return PairedDifference(len(differences), mean, deviation, mean - half, mean + half)

@@ -28,6 +28,11 @@ def verdict_text(
     if difference.mean == 0 and difference.deviation == 0:
         seeds = "one seed" if difference.pairs == 1 else f"all {difference.pairs} seeds"
         return f"A and B do not differ: the difference is exactly 0 with {seeds}"
+    if difference.pairs > 1 and difference.deviation == 0:
+        return (
+            f"B - A is {interval_text(difference, unit)} with all {difference.pairs} seeds, so they cannot show "
+            "whether that is chance"
+        )
     if difference.mean == 0 and difference.low is None:
         return f"the mean difference is 0, but no interval is possible with fewer than {MIN_PAIRS} seeds"
     is_better = difference.mean > 0 if measure.is_more_better else difference.mean < 0

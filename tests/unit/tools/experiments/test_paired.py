@@ -105,3 +105,10 @@ def test_equal_results_differ_by_exactly_zero():
 def test_a_difference_below_a_tenth_of_a_point_is_not_shown_as_zero():
     difference = paired_difference([0.7, 0.7, 0.7], [0.70004, 0.70004, 0.70005])
     assert verdict_text(difference, FINAL, ACCURACY).startswith("B is better by 0.004 points")
+
+
+@pytest.mark.parametrize("rounding", [0, 1e-8])
+def test_seeds_that_change_nothing_give_no_interval_and_no_winner(rounding: float):
+    difference = paired_difference([0.9] * 3, [0.91, 0.91, 0.91 + rounding])
+    assert interval_text(difference, POINTS) == "+1.0 points"
+    assert verdict_text(difference, FINAL, ACCURACY).startswith("B - A is +1.0 points with all 3 seeds")
