@@ -9,9 +9,19 @@ from pydantic import Field
 from fedbus.artifacts.manifest import MAX_NAME_LENGTH, ArtifactFile, TrainableTensor
 from fedbus.artifacts.model_specs import ManifestPart, VectorSpec
 
+GROUPS = "groups"
+"""Role of the file with the `RowGroups`, which only a simulated linear fit can have."""
+
+
+class RowGroups(ManifestPart):
+    """A number for the site and for the person of each row, one user after the other. `sites` can be empty."""
+
+    sites: list[int]
+    persons: list[int]
+
 
 class FitManifest(ManifestPart):
-    """The manifest of a fit. Its only file has the role `trainable`, and is the base model as JSON.
+    """The manifest of a fit. Its file with the role `trainable` is the base model as JSON.
 
     Attributes:
         kind: the task type that scores the model.

@@ -128,7 +128,8 @@ class TableSum(FitSum):
             return solved
         answers = {site: all_answers.get(site) for site in self._config.sites if site not in absent}
         result = solved.result if self._config.row_epsilon else with_site_notes(solved.result, answers)
-        if len(answers) > 1:
-            result = with_title_for_sites(result, read_model(solved.model))
+        model = read_model(solved.model)
+        if len(answers) > 1 or (model.grouping and model.grouping.users):
+            result = with_title_for_sites(result, model)
         warnings = [*on_guessing_sites(answers), *on_other_labels(answers, {}), *self._start_warnings]
         return solved._replace(result=with_warnings(result, warnings))

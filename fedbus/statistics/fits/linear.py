@@ -95,9 +95,10 @@ class LinearFit(TableFit):
         basis = total.basis
         needed = max(FEWEST_CLUSTERS, len(model.coefficients) + 1)
         if model.is_clustered and total.persons < needed:
+            other_way = "predict with the additive model" if model.grouping else "add sites"
             raise FitFailedError(
                 f"persons have several rows, and their clustered errors need {needed} persons; leave columns out, or "
-                "add sites"
+                f"{other_way}"
             )
         if not basis.has_site_intercepts:
             return model

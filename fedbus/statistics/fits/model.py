@@ -49,6 +49,20 @@ class CountedPersons(Frozen):
     rare_levels: tuple[tuple[int, ...], ...]
 
 
+class Grouping(Frozen):
+    """How the rows of a simulated linear fit depend on each other. Real sites say so in their answers.
+
+    Attributes:
+        users: the column of the table's users, if it has several.
+        has_intercepts: whether these are sites, each with an intercept of its own.
+        is_clustered: whether persons recur.
+    """
+
+    users: str
+    has_intercepts: bool
+    is_clustered: bool
+
+
 class TableModel(Frozen):
     """A model after a round. The base model has only the formula, and asks for the description of the rows.
 
@@ -65,6 +79,7 @@ class TableModel(Frozen):
         persons: what that count has found, if a site has persons with several rows.
         is_clustered: whether the standard errors allow for persons with several rows.
         follows_site: the column because of which the sites cannot have intercepts of their own.
+        grouping: only in a simulation, if its rows have sites or recurring persons.
         noisy: the state of a fit with noise, with its intermediate coefficients. Only its last model has a basis.
     """
 
@@ -87,6 +102,7 @@ class TableModel(Frozen):
     persons: CountedPersons | None = Field(default=None, exclude_if=lambda persons: persons is None)
     is_clustered: bool = Field(default=False, exclude_if=lambda is_clustered: not is_clustered)
     follows_site: str = Field(default="", exclude_if=lambda column: not column)
+    grouping: Grouping | None = Field(default=None, exclude_if=lambda grouping: grouping is None)
     noisy: NoisyState | None = Field(default=None, exclude_if=lambda state: state is None)
 
     @model_validator(mode="after")
@@ -115,6 +131,11 @@ class TableModel(Frozen):
             if allowed_terms.pop(term.input, None) is not type(term):
                 raise ValueError(f"covariate {term.input} has two terms, or one of the wrong kind")
         return self
+
+    @property
+    def site_noun(self) -> str:
+        """What a result calls a site. In a simulation, that is the column of the table's users."""
+        return self.grouping.users if self.grouping else "site"
 
     @property
     def vector(self) -> Floats:

@@ -19,8 +19,8 @@ def methods_of(model: TableModel, total: StepTotal) -> Iterator[str]:
     """Yield the sentences on the sites' intercepts and on clustered errors."""
     if total.basis.has_site_intercepts:
         yield (
-            "Each site has a fixed intercept of its own. Predictions and scores use a common intercept instead, with "
-            "which the mean prediction of all rows equals their mean outcome."
+            f"Each {model.site_noun} has a fixed intercept of its own. Predictions and scores use a common intercept "
+            "instead, with which the mean prediction of all rows equals their mean outcome."
         )
     if model.is_clustered:
         yield f"Standard errors are clustered by person ({total.persons:,} clusters), with the sandwich estimator."
@@ -48,15 +48,16 @@ def notes_on(model: TableModel, description: Description, persons: int) -> Itera
             'category "other". Unless you have merged them on purpose, list them, or have their site correct its '
             "spelling. A new fedbus site schema shows the frequent ones."
         )
+    site = model.site_noun
     used = {term.input for term in model.basis.terms}
     unused = [variable.name for index, variable in enumerate(model.formula.inputs) if index not in used]
     if unused:
-        constant = "constant within each site" if model.basis.has_site_intercepts else "constant or nearly so"
+        constant = f"constant within each {site}" if model.basis.has_site_intercepts else "constant or nearly so"
         yield f"The model leaves out columns that are {constant}: {some_of(unused, _SHOWN_NAMES)}."
     if model.follows_site:
         yield (
             f"The sites have no intercepts of their own, because {quoted(model.follows_site)} partly follows from the "
-            "site. To adjust for the site instead, delete that column from the schema."
+            f"{site}. To adjust for the {site} instead, delete that column from the schema."
         )
     if model.is_clustered and persons < ENOUGH_CLUSTERS:
         yield f"With only {persons} clusters, the intervals may be too narrow."

@@ -13,7 +13,7 @@ from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.site_readers import UPGRADE
 
-NOT_ADJUSTED = "not adjusted for the site"
+NOT_ADJUSTED = "not adjusted for the {site}"
 _SHOWN_NAMES = 20
 
 
@@ -42,7 +42,7 @@ def with_title_for_sites(result: FitResult, model: TableModel) -> FitResult:
     # A model without an intercept is stratified by site.
     if model.fit != "linear" or basis is None or basis.has_site_intercepts or not basis.has_intercept:
         return result
-    return result.model_copy(update={"title": f"{result.title}, {NOT_ADJUSTED}"})
+    return result.model_copy(update={"title": f"{result.title}, {NOT_ADJUSTED.format(site=model.site_noun)}"})
 
 
 def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:

@@ -152,10 +152,12 @@ class TableFit(Fit[Contributor]):
             raise failures.restless()
         failures.check_rows(description)
         has_intercept = family_of(formula).has_intercept
+        grouping = parent.grouping
+        has_site_intercepts = grouping.has_intercepts if grouping else self._has_site_intercepts
         basis = Basis(
             has_intercept=has_intercept,
             terms=tuple(self._terms(description)),
-            has_site_intercepts=has_intercept and self._has_site_intercepts,
+            has_site_intercepts=has_intercept and has_site_intercepts,
         )
         if not basis.terms:
             raise FitFailedError("no covariate differs between the rows; add other columns")
@@ -170,7 +172,8 @@ class TableFit(Fit[Contributor]):
             persons=parent.persons,
             rows_digest=description.digest,
             absent=parent.absent,
-            is_clustered=self._is_clustered,
+            is_clustered=grouping.is_clustered if grouping else self._is_clustered,
+            grouping=grouping,
             basis=basis,
             coefficients=tuple(coefficients.ravel().tolist()),
         )

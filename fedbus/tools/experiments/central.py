@@ -14,11 +14,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-import numpy as np
-
-from fedbus.agents.core.learning.task_type import DecodedDataset
-from fedbus.agents.core.rounds.task_labels import with_task_labels
-from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RoundPlanned, RunStarted
+from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, RunConfig, Steps
 from fedbus.agents.core.schemas.run_dataset import CENTRAL, RunDataset, UserShard
@@ -28,13 +24,14 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
-from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples
+from fedbus.data.user_dataset import MEDIA_TYPE
 from fedbus.tools.experiments.experiment_run import ExperimentRun, with_digest
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_sources import objects_of
 from fedbus.tools.simulation.arrivals import InOrder
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.copied_sources import CopiedSources
+from fedbus.tools.simulation.labelled_rows import grouped_rows, pooled_examples
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate, start_and_label
 
 _FEDERATED_SETTINGS: dict[str, Any] = {
@@ -77,7 +74,8 @@ def simulate_central(
     bus = MemoryBus(EventLog(InOrder().clock), objects)
     started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated(), options.labels))
     events = list(bus.log)
-    pooled = _pooled(started, events, objects)
+    pooled = pooled_examples(started, events, objects)
+    options = replace(options, grouped=grouped_rows(started, events, objects))
     # 2. Describe a run with one user. Its shard is empty, because the option ``pooled`` has the examples.
     one_user = {
         "users": (UserShard(user=CENTRAL, shard=objects.add(b"", MEDIA_TYPE)),),
@@ -104,19 +102,3 @@ def simulate_central(
     simulated = simulate(name, config, sources, replace(options, pooled=pooled, predictions=False), copies)
     models = [entry for entry in simulated.bus.log if isinstance(entry.event.data, RoundPlanned | ModelPublished)]
     return simulated, [*events, *models]
-
-
-def _pooled(started: RunStarted, events: Sequence[Stored], objects: MemoryObjects) -> DecodedDataset:
-    """Return the examples that the users train on, with their labels."""
-    parts = []
-    labels: list[int] = []
-    for stored in events:
-        data = stored.event.data
-        if isinstance(data, ImagesLabelled):
-            # An example that the user does not train on has the label None here.
-            task_labels = with_task_labels(started, data).labels
-            labels_by_row = {row: label for row, label in enumerate(task_labels) if label is not None}
-            examples, _ = decode_examples(objects.read(data.shard), None)
-            parts.append(examples[list(labels_by_row)])
-            labels += labels_by_row.values()
-    return DecodedDataset(np.concatenate(parts), np.array(labels, np.int64))

@@ -6,10 +6,11 @@ A fit needs no training artifacts. Its base model says which sums round 1 asks f
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Sequence
 from pathlib import Path
 
 from fedbus.agents.core.schemas.fits import FitName
-from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.fit_manifest import GROUPS, FitManifest
 from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
 from fedbus.artifacts.model_specs import VectorSpec
@@ -19,8 +20,12 @@ from fedbus.data.wording import listed
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, formula_of
 from fedbus.statistics.fits.interface import Solved
+from fedbus.statistics.fits.model import read_model
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.tools.run_control.data_checks import DataMismatchError
+from fedbus.tools.run_control.fit_groups import groups_in
+
+_PATHS = {TRAINABLE: "model.json", GROUPS: "groups.json"}
 
 
 def formula_and_base(name: FitName, dataset: DatasetManifest) -> tuple[Formula, Solved]:
@@ -41,21 +46,32 @@ def formula_and_base(name: FitName, dataset: DatasetManifest) -> tuple[Formula, 
     return formula, fit.start(formula)
 
 
-def model_file(content: bytes) -> ArtifactFile:
-    """Return the entry of a base model in its manifest."""
+def model_file(content: bytes, path: str = _PATHS[TRAINABLE]) -> ArtifactFile:
+    """Return the entry of a JSON file in a manifest."""
     digest = hashlib.sha256(content).hexdigest()
-    return ArtifactFile(path="model.json", size=len(content), sha256=digest, media_type=JSON_TYPE)
+    return ArtifactFile(path=path, size=len(content), sha256=digest, media_type=JSON_TYPE)
 
 
-def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManifest:
-    """Write the base model into a folder, and return its manifest. Raise as ``formula_and_base`` does."""
+def write_fit(
+    name: FitName, dataset: DatasetManifest, folder: Path, owned: Sequence[Sequence[int]] = ()
+) -> FitManifest:
+    """Write the base model into a folder, and return its manifest. Raise as ``formula_and_base`` does.
+
+    ``owned`` has the indices of each simulated user's rows.
+    """
     fit = fit_named(name)
     formula, base = formula_and_base(name, dataset)
     # The rows can add coefficients, such as the knots of curves. So the manifest has those that the schema demands.
     coefficients = fit.fewest_coefficients(formula)
-    file = model_file(base.model)
+    contents = {TRAINABLE: base.model}
+    if fit.is_for_estimates and (found := groups_in(dataset, owned)):
+        grouping, groups = found
+        contents[TRAINABLE] = read_model(base.model).model_copy(update={"grouping": grouping}).to_bytes()
+        contents[GROUPS] = groups.model_dump_json().encode()
+    files = {role: model_file(content, _PATHS[role]) for role, content in contents.items()}
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / file.path).write_bytes(base.model)
+    for role, file in files.items():
+        (folder / file.path).write_bytes(contents[role])
     model = VectorSpec(
         architecture=name,
         values=dataset.form.shape[0],
@@ -70,5 +86,5 @@ def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManif
         model=model,
         sums=base.sums,
         trainable_count=coefficients,
-        files={TRAINABLE: file},
+        files=files,
     )

@@ -230,7 +230,7 @@ async def _put_for_fit(bus: EventBus, config: RunConfig, sources: RunSources, na
     """Store the data of a simulated fit, and the base model that follows from their schema."""
     read = read_data(config, sources, None, knows_classes=False)
     with temporary_folder("model") as folder:
-        manifest = write_fit(name, read.users.manifest, folder)
+        manifest = write_fit(name, read.users.manifest, folder, read.owned)
         artifacts = await put_artifacts(bus, manifest, folder)
     return await _with_data(bus, read, sources.partition, artifacts, manifest.files[TRAINABLE].ref)
 

@@ -7,7 +7,8 @@ all users. A *trace* is a file with measurements of real devices. The option ``d
 ``device`` is the processor on which torch trains.
 
 - Executors: ``executors``, ``workers``, ``worker_pool``, ``processes`` and ``cluster``.
-- Learners: ``learner``, ``custom_training`` and the modules named ``…_learner``. ``round_data`` has their inputs.
+- Learners: ``learner``, ``custom_training`` and the modules named ``…_learner``. ``round_data`` has their inputs,
+  and ``labelled_rows`` those that cross the users' borders.
 - Fleets: ``fleet``, ``devices`` (drawn at random), ``traces`` and ``device_faults``.
 - Other parties: ``held_out_evaluations`` and ``helpers``.
 - Limits on memory: ``kept_objects``, ``kept_states`` and ``partial_sums``.

@@ -8,7 +8,8 @@ gives the same model.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import cached_property
+from functools import cached_property, reduce
+from itertools import chain
 
 import numpy as np
 
@@ -21,6 +22,7 @@ from fedbus.bus.memory.objects import find
 from fedbus.data.user_dataset import decode_examples
 from fedbus.statistics.fit_examples import FitScorer
 from fedbus.statistics.fits.contributor import Contributor
+from fedbus.statistics.fits.formula import Rows
 from fedbus.statistics.fits.interface import SumsTooLargeError, as_integers
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.statistics.prepared_rows import PreparedRows
@@ -48,8 +50,8 @@ class SimulatedContributors(SimulatedLearner):
         self._prepared = PreparedRows(data.dataset)
 
     @cached_property
-    def _contributors(self) -> dict[str, Contributor]:
-        """A cache of each user's decoded rows."""
+    def _contributors(self) -> dict[str, list[Contributor]]:
+        """A cache of each user's decoded rows, by site."""
         return {}
 
     @cached_property
@@ -62,9 +64,10 @@ class SimulatedContributors(SimulatedLearner):
         """Yield the sums of each task's user."""
         for task in tasks:
             if task.user not in self._contributors:
-                self._contributors[task.user] = self._contributor_of(task)
+                self._contributors[task.user] = [*map(self._fit.contributor_of, self._rows_of(task))]
             try:
-                float_sums = self._fit.sums(self._contributors[task.user], shared.model)
+                parts = (self._fit.sums(contributor, shared.model) for contributor in self._contributors[task.user])
+                float_sums = reduce(np.add, parts)
                 # Sums are sent in fixed point. They must be so small that the total of all users cannot overflow.
                 sums = as_integers(float_sums, len(self._data.dataset.users))
             except SumsTooLargeError as error:
@@ -74,8 +77,10 @@ class SimulatedContributors(SimulatedLearner):
                 metrics = metrics_of(labelled_rows)
                 yield checked_update(task.user, TaskResult(NO_DELTA, metrics, sums=sums), shared)
 
-    def _contributor_of(self, task: TaskAssigned) -> Contributor:
-        """Decode the labelled rows of a task's user."""
+    def _rows_of(self, task: TaskAssigned) -> list[Rows]:
+        """Return the labelled rows that a task's user sums, by site."""
+        if grouped := self._data.grouped:
+            return [*chain.from_iterable(grouped.values())] if self._data.pooled else grouped[task.user]
         if self._data.pooled:
             examples, labels = self._data.pooled
         else:
@@ -84,7 +89,7 @@ class SimulatedContributors(SimulatedLearner):
             # A shard has no labels. The task has them, with None for an unlabelled row.
             examples = examples[[label is not None for label in task.labels]]
             labels = np.array([label for label in task.labels if label is not None], np.int64)
-        return self._fit.contributor_of(self._prepared.rows(examples, labels))
+        return [self._prepared.rows(examples, labels)]
 
     def scores(self, model: bytes, end: RoundEnd = BEFORE_TRAINING) -> Scores:
         """Return the scores of a model on the held-out examples."""

@@ -30,6 +30,7 @@ from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import find
+from fedbus.tools.simulation.labelled_rows import GroupedRows
 from fedbus.tools.simulation.round_data import (
     BEFORE_TRAINING,
     RoundEnd,
@@ -55,6 +56,7 @@ class RunData:
         contents: the examples of the users and the held-out ones, by SHA-256.
         folder: the folder with the model's files.
         pooled: for a central baseline, all examples and labels. Its only user trains on these, and not on its tasks'.
+        grouped: for a linear fit with sites or recurring persons, the rows that each user sums.
     """
 
     task_type: str
@@ -63,6 +65,7 @@ class RunData:
     contents: Mapping[str, bytes]
     folder: Path
     pooled: DecodedDataset | None = None
+    grouped: GroupedRows | None = None
 
     @property
     def graph(self) -> ArtifactManifest:

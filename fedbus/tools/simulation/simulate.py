@@ -49,6 +49,7 @@ from fedbus.tools.simulation.executors import ScoringExecutor
 from fedbus.tools.simulation.fit_learner import SimulatedContributors
 from fedbus.tools.simulation.fleet import Fleet
 from fedbus.tools.simulation.held_out_evaluations import HeldOutEvaluations
+from fedbus.tools.simulation.labelled_rows import GroupedRows, grouped_rows
 from fedbus.tools.simulation.learner import EngineLearner, RunData, SimulatedLearner
 from fedbus.tools.simulation.many_users_learner import ManyUsersLearner
 from fedbus.tools.simulation.run import Restart, SimulatedRun
@@ -89,6 +90,7 @@ class SimulationOptions:
             events about single users.
         pooled: for a central baseline, all examples and labels, on which a single user trains. Their labels may not
             fit into an event, so they bypass the dataset, and the log has no events about this user.
+        grouped: for the central baseline of a linear fit, the same rows by site.
         restarts: agents that crash and start again during the run, for tests. They need the updates.
         watch: called with each event.
         cluster: the Dask cluster whose workers train and evaluate, as ``connect`` takes it.
@@ -107,6 +109,7 @@ class SimulationOptions:
     train: TrainUser | None = None
     own_data: bool = False
     pooled: DecodedDataset | None = None
+    grouped: GroupedRows | None = None
     restarts: Sequence[Restart] = ()
     watch: Callable[[Stored], object] | None = None
     cluster: object = None
@@ -246,7 +249,8 @@ def _carry_out(
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     manifest = parse_manifest(config.kind, objects.read(started.artifacts), config.fit)
     check_update_size(config, manifest.trainable_count)
-    executor = executor_for(RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled))
+    grouped = grouped_rows(started, log, objects) if has_data else options.grouped
+    executor = executor_for(RunData(config.kind, dataset, manifest, objects.contents, folder, options.pooled, grouped))
     simulation = SimulatedRun(
         log,
         objects,

@@ -51,7 +51,7 @@ def model_title(entry: ModelEntry, study: StudyResult) -> str:
     title = outcome_title(entry, f"{_FAMILIES[regression.family]} regression")
     # Cox's model has a baseline hazard for each site anyway.
     is_adjusted = regression.has_site_intercepts or regression.family == "cox"
-    return title if is_adjusted or len(study.plan.sites) == 1 else f"{title}, {NOT_ADJUSTED}"
+    return title if is_adjusted or len(study.plan.sites) == 1 else f"{title}, {NOT_ADJUSTED.format(site='site')}"
 
 
 def measure_of(ratio: str) -> str:
