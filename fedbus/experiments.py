@@ -37,7 +37,7 @@ from fedbus.tools.experiments.results_text import text_table
 from fedbus.tools.experiments.run_notices import findings_of, notices_of
 from fedbus.tools.experiments.run_progress import ExperimentProgress, RunDone
 from fedbus.tools.experiments.shown import choose_measure
-from fedbus.tools.experiments.sides import RUNS
+from fedbus.tools.experiments.sides import RUNS, are_only_fits
 from fedbus.tools.experiments.sweep_file import read_sweep_file, sweep_of, with_changes
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.preparer import RunPreparer
@@ -328,8 +328,9 @@ def compare(
         RunFailedError: No seed has finished with both methods.
         FedbusError: Data or model are missing.
     """
-    options = _shared(settings, data, model)
     methods = (_changes(a), _changes(b))
+    names = [method if isinstance(method, str) else "" for method in methods]
+    options = _shared(settings, data, model, needs_artifacts=not are_only_fits(names))
     first = options.pop("seed", None)
     pending = comparisons.make_comparison(
         methods,
@@ -431,10 +432,14 @@ def _without_result(reason: str, problems: Iterable[str]) -> RunFailedError:
     return RunFailedError(reason if problem is None else f"{reason}; a run failed: {problem}")
 
 
-def _shared(settings: Mapping[str, Any], data: Data, model: Artifacts) -> dict[str, Any]:
+def _shared(
+    settings: Mapping[str, Any], data: Data, model: Artifacts, *, needs_artifacts: bool = True
+) -> dict[str, Any]:
     """Return the settings that all runs share, as a run file has them. With ``data``, adapt them to that dataset."""
     request = request_of(_with_names(settings), data, model)
-    return request.draft.as_tables() if data is None else RunPreparer().fit_shared(request)
+    if data is None:
+        return request.draft.as_tables()
+    return RunPreparer().fit_shared(request, needs_artifacts=needs_artifacts)
 
 
 def _ignore(line: str) -> None:
