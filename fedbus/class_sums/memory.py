@@ -93,6 +93,10 @@ class HeadMemory:
         is_trusted = self.parts["round"] == _TRUSTED_ROUND
         return replace(self, parts=self.parts[is_trusted | ~is_named])
 
+    def for_new_run(self) -> HeadMemory:
+        """Return the memory with the same examples, for a run that counts its rounds from 1 again."""
+        return self._with_parts_merged(self.parts["round"] != _TRUSTED_ROUND, last=0)
+
     def model(self, parameters: int, *, may_have_weights: bool = False) -> NDArray[np.float32]:
         """Return the head as so many trainable parameters: its weights, and zeros for any biases.
 
@@ -159,7 +163,10 @@ class HeadMemory:
             return self
         # The newest part beyond the limit decides the last round to merge, because rounds are merged whole.
         last = int(self.parts["round"][-MAX_PARTS - 1])
-        is_old = self.parts["round"] <= last
+        return self._with_parts_merged(self.parts["round"] <= last, last)
+
+    def _with_parts_merged(self, is_old: NDArray[np.bool_], last: int) -> HeadMemory:
+        """Return the memory with these parts in its total. Only rounds after ``last`` can then be taken out."""
         old = self.parts[is_old]
         rest = replace(self, parts=self.parts[~is_old], merged_doubts=self.merged_doubts + _doubts_in(old))
         accepted = _accepted(old)

@@ -1,7 +1,7 @@
 """Prepare a run that starts from a model of an earlier run, with its artifacts, data and settings.
 
-Such a successor (``fedbus run start --from``) takes only the model, and begins like any new run. The requester names
-only the *changes* to the earlier run's settings.
+Such a successor (``fedbus run start --from``) takes only the model, or the class sums of visitors behind it, and begins
+like any new run. The requester names only the *changes* to the earlier run's settings.
 
 ``started`` is always the earlier run's first event. A successor is made in three steps: the changes are parsed,
 ``with_sites_of`` adds the participants, and ``successor_with`` adds model and data.
@@ -39,7 +39,7 @@ from fedbus.tools.run_control.lineage import withdrawn_sites_in
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
 from fedbus.tools.run_control.run_lookup import events_so_far
-from fedbus.tools.run_control.run_models import RoundChoice, RunModels, find_models
+from fedbus.tools.run_control.run_models import ModelUnknownError, RoundChoice, RunModels, find_models
 from fedbus.tools.run_control.run_sources import DataForModel, RunObjects, objects_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
 from fedbus.tools.run_control.site_restart import what_begins_anew
@@ -133,6 +133,10 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
     if isinstance(run.sources, RunObjects | DataForModel):
         run = replace(run, sources=await _with_unlearned(bus, started, run.sources))
 
+    if isinstance(run.sources, RunObjects) and _keeps_sums(earlier, changes):
+        run = replace(run, sources=run.sources.model_copy(update={"sums": _sums_of(run_models, number)}))
+        notes.append("it keeps the labels in that model, which can no longer be taken out")
+
     warning = run_models.warning(number) if choice is None else ""
     notes += what_begins_anew(earlier, run.config)
     return Successor(started.run, number, _shown_score(started, run_models, number), warning, run, tuple(notes))
@@ -171,17 +175,35 @@ async def _with_unlearned(
 
 
 def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft) -> RoundChoice:
-    """Return the chosen round, or 0 for a model that is solved from sums, because that cannot be trained further."""
+    """Return the chosen round, or 0 for a model that is solved from sums which the users will send again."""
     strategy = changes.get(fields.STRATEGY) if fields.STRATEGY in changes else started.config.strategy
     if started.config.visitors and has_class_sums(strategy) != started.config.has_class_sums:
         raise RunFileError(
             f"the limits for the visitors of {started.run} do not fit the other strategy: only one has class sums",
             hint="start a new run, without --from",
         )
-    if has_class_sums(strategy):
-        _check_new_sums(started, choice)
+    if has_class_sums(strategy) and not _keeps_sums(started.config, changes):
+        if choice not in (None, 0):
+            raise RunFileError(
+                f"a run with class sums begins without any label, so it cannot continue a model of {started.run}",
+                hint="leave out --round, because the users send their sums again",
+            )
         return 0
     return 0 if started.config.learning.converges else choice
+
+
+def _keeps_sums(earlier: RunConfig, changes: Draft) -> bool:
+    """Return whether a successor takes over the class sums. Unlike sites, visitors do not send theirs again."""
+    return earlier.has_class_sums and earlier.population.keeps_coming and fields.DATA not in changes
+
+
+def _sums_of(models: RunModels, number: int) -> Ref:
+    if number not in models.sums:
+        raise ModelUnknownError(
+            f"{models.run} no longer keeps the class sums of round {number}",
+            hint="leave out --round to start from the model that its pages use",
+        )
+    return models.sums[number]
 
 
 def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
@@ -207,26 +229,13 @@ async def _with_new_plan(
 
 async def _with_same_data(bus: EventBus, started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
     """Return a run that reuses the earlier run's stored dataset and artifacts, with ``model`` as its base model."""
+    _check_same_files(started, changes)
     _check_same_partition(started, changes)
     # A run on stored objects names them in a setting, in place of the paths of files.
     objects = objects_of(started).model_copy(update={"base_model": model.name})
     run = resolve_and_check(changes.changed(STORED_OBJECTS.to(objects)), earlier=started.config)
     await check_held_back(bus, started, model, run.config)
     return run
-
-
-def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
-    """Refuse a successor with class sums that would lose what was learned.
-
-    Such a successor always starts at round 0 with empty sums, so no later round can be chosen. Sites and simulated
-    users send their sums again, and lose nothing. Visitors do not, so the operator has to ask for round 0 explicitly.
-    """
-    wants_later_round = choice not in (None, 0)
-    if wants_later_round or (choice is None and started.config.population.keeps_coming):
-        raise RunFileError(
-            f"a run with class sums begins without any label, so it cannot continue a model of {started.run}",
-            hint="add --round 0 to start over with the same settings",
-        )
 
 
 async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> Draft:
@@ -318,6 +327,17 @@ async def _check_not_withdrawn(bus: EventBus, started: RunStarted, number: int) 
         )
 
 
+def _check_same_files(started: RunStarted, changes: Draft) -> None:
+    """Refuse files for a run with visitors. Their labels so far have not passed a defence that is added now."""
+    keys = [f"`sources.{name}`" for name in changes.table(fields.SOURCES)]
+    if started.config.visitors and keys:
+        raise RunFileError(
+            f"a run that continues {started.run} has its model, trusted examples and test set",
+            hint=f"repeat the command that started {started.run}, with a new name and with {' and '.join(keys)}. "
+            "That run begins without the visitors' labels",
+        )
+
+
 def _check_same_model(started: RunStarted, changes: Draft) -> None:
     """Refuse changes that would replace the model, its task type or the stored objects."""
     run = started.run
@@ -336,8 +356,6 @@ def _check_same_model(started: RunStarted, changes: Draft) -> None:
 def _check_same_partition(started: RunStarted, changes: Draft) -> None:
     """Refuse changes to how the examples are divided among the users, because the stored dataset is reused."""
     run = started.run
-    if started.config.visitors and fields.SOURCES in changes:
-        raise RunFileError(f"the new run has the classes and the test examples of {run}", hint="name no files")
     changed = [path for path in changes.paths() if _decides_partition(path)]
     if changed and not started.config.population.keeps_examples:
         raise RunFileError(

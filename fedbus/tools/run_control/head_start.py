@@ -26,28 +26,26 @@ from fedbus.artifacts.manifest import FROM_NAMES_KEY, TOKENIZER, ArtifactManifes
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.bus.interface import Objects
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.schemas.values import Ref
 from fedbus.class_sums.memory import HeadMemory
 from fedbus.class_sums.settings import head_shape
 from fedbus.data.tokens import open_tokenizer
 
 
-async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
+async def with_first_head(objects: Objects, started: RunStarted, earlier_sums: Ref | None) -> RunStarted:
     """Store the first head and its sums, and return the run's first event with that head as its base model.
+
+    ``earlier_sums`` is the server state of a run that this one continues. It already has names and trusted examples.
 
     Raises:
         NoLinearHeadError: the trained part of the model is not a linear head.
     """
     manifest = ArtifactManifest.model_validate_json(await objects.get(started.artifacts))
-    dataset = RunDataset.model_validate_json(await objects.get(started.dataset))
     shape = head_shape(started.config, manifest)
-    trusted = await objects.get(dataset.trusted) if dataset.trusted else None
-    # Fetch only the tokenizer, and the files of the engine that this machine chooses.
-    roles = {*choose(offered=manifest.offered).files(manifest), TOKENIZER}
-    with temporary_folder("model") as folder:
-        files = {role: path for role, path in artifact_paths(manifest, folder).items() if role in roles}
-        for role, path in files.items():
-            await asyncio.to_thread(path.write_bytes, await objects.get(manifest.files[role].ref))
-        memory = await asyncio.to_thread(first_memory, manifest, files, shape, trusted)
+    if earlier_sums:
+        memory = HeadMemory.read(await objects.get(earlier_sums)).for_new_run()
+    else:
+        memory = await _new_memory(objects, started, manifest, shape)
     model = await asyncio.to_thread(memory.model, manifest.trainable_count)
     return started.model_copy(
         update={
@@ -56,6 +54,20 @@ async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
             "head": FirstHead(**memory.counts.model_dump(), **shape._asdict()),
         }
     )
+
+
+async def _new_memory(
+    objects: Objects, started: RunStarted, manifest: ArtifactManifest, shape: HeadShape
+) -> HeadMemory:
+    dataset = RunDataset.model_validate_json(await objects.get(started.dataset))
+    trusted = await objects.get(dataset.trusted) if dataset.trusted else None
+    # Fetch only the tokenizer, and the files of the engine that this machine chooses.
+    roles = {*choose(offered=manifest.offered).files(manifest), TOKENIZER}
+    with temporary_folder("model") as folder:
+        files = {role: path for role, path in artifact_paths(manifest, folder).items() if role in roles}
+        for role, path in files.items():
+            await asyncio.to_thread(path.write_bytes, await objects.get(manifest.files[role].ref))
+        return await asyncio.to_thread(first_memory, manifest, files, shape, trusted)
 
 
 def first_memory(

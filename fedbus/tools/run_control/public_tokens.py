@@ -32,7 +32,8 @@ async def check_new_token(bus: Bus, record: TokenRecord) -> None:
     if isinstance(started, RunStarted) and (defence := await missing_defence(bus, started)):
         raise UndefendedRunError(
             f"one visitor of {origin} could ruin the model of {started.run}",
-            hint=f"under a new name, start a run {defence}; or try this one on a page at http://localhost:8000",
+            hint=f"under a new name, start a run {_anew(started, defence)}; or try this one on a page at "
+            "http://localhost:8000",
         )
 
 
@@ -46,8 +47,16 @@ async def check_new_run(bus: EventBus, started: RunStarted) -> None:
         if origin and (defence := await missing_defence(bus, started)):
             raise UndefendedRunError(
                 f"the token {record.id} opens {started.run} to {origin}, where one visitor could ruin its model",
-                hint=f"start it {defence}, or under another name, or after: fedbus token revoke {record.id}",
+                hint=f"start it {_anew(started, defence)}, or under another name, or after: fedbus token revoke "
+                f"{record.id}",
             )
+
+
+def _anew(started: RunStarted, defence: str) -> str:
+    """Say how to start the run. With visitors, ``--from`` cannot add the files of a defence."""
+    if not started.config.visitors:
+        return defence
+    return f"{defence}, without --from and so without the labels of earlier visitors"
 
 
 def _public_origin(record: TokenRecord) -> str | None:

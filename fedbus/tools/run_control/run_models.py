@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from fedbus.agents.core.schemas.criterion import Criterion
@@ -50,6 +50,8 @@ class RunModels:
     has_ended: bool = False
     are_steps: bool = False
     """Whether the models are the steps of a fit, whose last one is the result even without a score."""
+    sums: Mapping[int, Ref] = field(default_factory=dict)
+    """With class sums: the server state behind each round's model, where that is still kept."""
 
     @property
     def best(self) -> ScoredRound | None:
@@ -132,7 +134,11 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     shared = choice.round if started.config.population.shares_model else None
     has_ended = any(isinstance(item.event.data, RunFinished) for item in events)
     expired = models.keys() - kept.keys()
-    return RunModels(started.run, kept, scores, expired, shared, has_ended, started.config.learning.converges)
+    sums = {}
+    for number, version in choice.models.items():
+        if version.sums and version.sums.sha256 not in gone:
+            sums[number] = version.sums
+    return RunModels(started.run, kept, scores, expired, shared, has_ended, started.config.learning.converges, sums)
 
 
 def listed(models: Collection[int]) -> str:

@@ -30,7 +30,7 @@ from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.run_control.attack_start import prepare_attack
 from fedbus.tools.run_control.head_start import with_first_head
 from fedbus.tools.run_control.public_tokens import check_new_run
-from fedbus.tools.run_control.run_sources import AnySources, StoredSources
+from fedbus.tools.run_control.run_sources import AnySources, RunObjects, StoredSources
 from fedbus.tools.run_control.stored_sources import store_sources
 
 
@@ -68,7 +68,8 @@ async def start_run(
     if config.fit and not (config.sites or simulated):
         raise SettingsConflictError(f"the {config.fit} model is only for sites and simulations", hint="add `sites`")
     stored = await store_sources(bus, config, sources)
-    return await publish_start(bus, run, config, stored, simulated, starter)
+    earlier_sums = sources.sums if isinstance(sources, RunObjects) else None
+    return await publish_start(bus, run, config, stored, simulated, starter, earlier_sums)
 
 
 async def publish_start(
@@ -78,6 +79,7 @@ async def publish_start(
     sources: StoredSources,
     simulated: Simulated | None,
     starter: Starter = NOBODY,
+    earlier_sums: Ref | None = None,
 ) -> RunStarted:
     """Publish the start of a run whose data and model are stored.
 
@@ -123,7 +125,7 @@ async def publish_start(
     if has_labeller:
         started = await _with_true_classes(bus, started)
     if config.has_class_sums:
-        started = await with_first_head(bus.objects, started)
+        started = await with_first_head(bus.objects, started, earlier_sums)
     await check_new_run(bus, started)
     await bus.publish(started)
     return started

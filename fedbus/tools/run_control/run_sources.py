@@ -94,6 +94,8 @@ class RunObjects(BaseModel):
     base_model: ObjectName
     forked_from: ForkedFrom | None = Field(default=None, exclude_if=lambda origin: origin is None)
     unlearned: ClassIndices = Field(default=(), exclude_if=lambda classes: not classes)
+    sums: Ref | None = Field(default=None, exclude_if=lambda sums: sums is None)
+    """The class sums of an earlier run's visitors, with which this run begins."""
 
 
 def objects_of(started: RunStarted) -> RunObjects:

@@ -42,7 +42,7 @@ from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.run_control.accountability import read_audit_trail
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_commands import RoundRefusedError, cancel_run
+from fedbus.tools.run_control.run_commands import RoundRefusedError, begin_run, cancel_run
 from fedbus.tools.run_control.run_models import find_models
 from fedbus.tools.run_control.undo import go_back, take_out
 from fedbus.tools.views.run import RunView
@@ -227,10 +227,38 @@ async def test_only_an_administrator_takes_out_a_round_and_going_back_restores_i
     assert [entry.detail for entry in undone] == ["took out round 1, round 2", "went back to round 2"]
     await replayed(site, path := tmp_path / "run.jsonl", "all")
     assert all(row.loss == row.recorded_loss for row in WhatIf(load_recording(path)).by_round(OtherAggregation()))
-    with pytest.raises(RunFileError, match="cannot continue"):
-        await successor_of(shop.bus, shop.started, None, {})
     with pytest.raises(RunFileError, match="do not fit"):
         await successor_of(shop.bus, shop.started, None, {"strategy": "fedavg"})
+
+
+@pytest.mark.parametrize("photos", ["held_out", "trusted"])
+async def test_a_successor_keeps_the_labels_of_visitors(shop, site, tmp_path, photos):
+    await shop.start(1, photos)
+    await shop.answer("ann")
+    await shop.answer("bob")
+    used = await site.model_when(lambda model: model.round == 2)
+    await cancel_run(shop.bus, site.run)
+    assert (await successor_of(shop.bus, shop.started, 0, {})).prepared.sources.sums == shop.started.server_state
+    with pytest.raises(RunFileError) as refused:
+        await successor_of(shop.bus, shop.started, None, {"sources": {"trusted": tmp_path}})
+    assert refused.value.hint.startswith("repeat the command that started birds, with a new name and with `sources.tr")
+
+    successor = (await successor_of(shop.bus, shop.started, None, {})).prepared
+    later = await begin_run(shop.bus, "later", successor.config, successor.sources, first_round=True)
+    before, after = [np.frombuffer(await shop.bus.objects.get(ref), "<f4") for ref in (used.weights, later.base_model)]
+    np.testing.assert_allclose(after, before, rtol=0.01)
+    site.run = "later"
+    site.token, record = new_token("train", run="later")
+    await shop.bus.tokens.put(record)
+    assert (await shop.in_round(1)).answers == 4
+    await shop.answer("cy")
+    assert (await site.model_when(lambda model: model.round == 1)).answers == 6
+    # The earlier run's round 1 is not this run's.
+    await shop.in_round(2)
+    await take_out(shop.bus, "later", rounds=[1])
+    model = await site.model_when(lambda model: model.round >= 2)
+    assert (model.answers, model.trusted) == (4, shop.started.head.trusted)
+    await replayed(site, tmp_path / "run.jsonl", "all")
 
 
 async def test_a_masked_round_is_taken_out_without_its_helper(shop, site, tmp_path):
