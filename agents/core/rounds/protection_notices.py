@@ -191,7 +191,8 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
         yield Notice(warning, is_warning=True)
     else:
         yield Notice("One hostile client can spoil a sum, so invite only people whom you know.")
-    if config.steps.select == "mismatched":
+    # A tab that replaces a simulated user's examples by its own trains on all of them.
+    if config.population.keeps_examples and config.steps.select == "mismatched":
         yield Notice(
             "The time of a task reveals how many images were misclassified: use `training.train_on=all`.",
             is_warning=True,

@@ -135,7 +135,9 @@ export class TaskRunner {
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
     const trainedTask = own === null ? task : { ...task, labels: own.labels, weights: [] };
-    const { select } = spec;
+    // Masks do not hide the task's duration, which would tell how many own examples were misclassified.
+    const select = own !== null && terms !== null ? 'all' : spec.select;
+    const usedSpec = { ...spec, select };
     this.emit({
       type: 'started',
       lease,
@@ -163,7 +165,7 @@ export class TaskRunner {
       };
       const isOver = (): boolean => performance.now() - started >= 1000 * (spec.time_limit_s ?? Infinity);
       const atOnce = forwardBatch(manifest);
-      const inputs = { task: trainedTask, spec, shard, base, state, control, personal, layers, atOnce };
+      const inputs = { task: trainedTask, spec: usedSpec, shard, base, state, control, personal, layers, atOnce };
       if (spec.sums > 0) return sumClasses(inputs, taskType, engine, onProgress);
       return runTask(inputs, taskType, engine, onProgress, isOver);
     });

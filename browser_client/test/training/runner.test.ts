@@ -9,8 +9,11 @@ import type { PoolOptions } from '../../src/training/engine_pool';
 import { TaskRunner } from '../../src/training/runner';
 import type { TrainerEvent } from '../../src/training/trainer';
 import { memoryCache } from '../fakes';
-import { openSeal, protectionOf } from '../privacy/helpers';
+import { openSeal, protectionOf, termsOf } from '../privacy/helpers';
 import { shardOf, vectors } from '../vectors';
+
+// Node lacks the storage in which a browser counts its protected rounds.
+vi.mock('../../src/privacy/own_rounds', () => ({ claimRound: async () => 'granted' }));
 
 /** Predicts class 0 for every image and records its calls. */
 class CountingEngine implements Engine {
@@ -499,6 +502,21 @@ describe('a protected task', () => {
       trained_images: 0,
       platform: 'browser',
     });
+  });
+
+  test('takes as many steps on own examples, however many of them are misclassified', async () => {
+    const stepsOn = async (labels: number[], isOwn: boolean): Promise<number> => {
+      const setup = new Setup();
+      const shard = shardOf({ count: 2, height: 1, width: 1, channels: 1, data: Uint8Array.of(8, 9) });
+      if (isOwn) setup.runner.trainOn({ run: 'r', terms: termsOf(), shard, labels });
+      await setup.runner.run('a', setup.task(labels, protectedTask(setup).spec));
+      expect(setup.events.at(-1)).toMatchObject({ type: 'done', metrics: { trained_images: 0 } });
+      return setup.calls.filter((call) => call === 'step').length;
+    };
+    expect(await stepsOn([0, 0], false)).toBe(0);
+    const all = await stepsOn([1, 1], false);
+    expect(all).toBeGreaterThan(0);
+    expect([await stepsOn([0, 0], true), await stepsOn([1, 1], true)]).toEqual([all, all]);
   });
 
   test('is not trained if the gateway sends another spec than the seals would name', async () => {

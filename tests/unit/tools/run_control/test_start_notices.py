@@ -85,13 +85,21 @@ def test_a_sound_run_gets_its_terms_and_no_warning() -> None:
         assert part in text
 
 
-def test_a_live_run_is_warned_of_its_own_helper_and_of_times() -> None:
+def test_a_live_run_is_warned_of_its_own_helper() -> None:
     run = resolve_settings({"protection": {"epsilon": 8}}, Path()).config
     live, simulated = (str(protection_notices(run, is_simulated=flag)) for flag in (False, True))
-    for part in ("The operator can unmask them", "`training.train_on=all`", "hostile client"):
+    for part in ("The operator can unmask them", "hostile client"):
         assert part in live
         assert part not in simulated
     assert "Simulated privacy, no protection" in simulated
+
+
+def test_only_users_who_keep_their_examples_are_warned_of_times() -> None:
+    run = resolve_settings({"protection": {"epsilon": 8}}, Path()).config
+    assert run.steps.select == "mismatched"
+    assert "time of a task" not in str(protection_notices(run, is_simulated=False))
+    at_sites = run.model_copy(update={"sites": ("bern", "lyon")})
+    assert "time of a task" in str(protection_notices(at_sites, is_simulated=False))
 
 
 @pytest.mark.parametrize(
