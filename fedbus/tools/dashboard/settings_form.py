@@ -20,6 +20,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.criterion import AUTO
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.fields import ARTIFACTS, DATA
@@ -44,6 +45,7 @@ from fedbus.tools.starting.new_head import has_new_linear_head
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.recommended import recommended_settings
 from fedbus.tools.starting.request import FORM, RunRequest
+from fedbus.tools.starting.server_data import has_imbalanced_labels
 
 Basis = RunStarted | RunSources | None
 """Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model."""
@@ -132,17 +134,26 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
         return tuple(_field(setting, {}) for setting in settings)
     manifest = manifest_in(basis.users)
     # The numbers of users and examples, and the partition, get defaults that suit this dataset.
-    has_labeller = isinstance(basis, LabelledSources) and basis.labeller != "truth"
-    values = partition_for(manifest, has_labeller=has_labeller).by_path() | _option_defaults(basis)
+    values = partition_for(manifest, has_labeller=_has_labeller(basis)).by_path() | _option_defaults(basis)
     if isinstance(basis, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
     if isinstance(basis, LabelledSources) and basis.has_own_classes:
         values |= partition_of_all(manifest).by_path()
-    values |= _defaults_of_model(basis)
+    values |= _defaults_of_model(basis) | _defaults_of_labels(basis)
     if manifest.image is None:
         settings = [setting for setting in settings if setting.path != "training.augmentations"]
     return tuple(_field(setting, values) for setting in settings)
+
+
+def _has_labeller(basis: RunSources) -> bool:
+    return isinstance(basis, LabelledSources) and basis.labeller != "truth"
+
+
+def _defaults_of_labels(basis: RunSources) -> dict[str, str]:
+    """Return the criterion that the command would choose for these labels, by path, unless that is the usual one."""
+    is_imbalanced = not _has_labeller(basis) and has_imbalanced_labels(basis.users)
+    return {"best_by": AUTO} if is_imbalanced else {}
 
 
 def _defaults_of_model(basis: RunSources) -> dict[str, Any]:
@@ -361,8 +372,8 @@ def as_command(name: str, texts: Mapping[str, str], basis: Basis = None) -> str:
     defaults = {field.name: field.value for field in fields()}
     if basis is not None:
         words += ["--data", str(basis.users), "--artifacts", str(basis.artifacts)]
-        # The command would choose the partition and the model's defaults itself.
-        defaults |= dict.fromkeys([*PARTITION_PATHS, *_defaults_of_model(basis)], "")
+        # The command would choose the partition, the model's defaults and the criterion itself.
+        defaults |= dict.fromkeys([*PARTITION_PATHS, *_defaults_of_model(basis), *_defaults_of_labels(basis)], "")
         defaults |= {path: str(value) for path, value in _option_defaults(basis).items()}
         if texts.get("training.select") or texts.get("training.augmentations"):
             # These two can change the model's default of epochs.

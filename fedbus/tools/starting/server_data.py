@@ -259,11 +259,16 @@ def with_criterion(request: RunRequest) -> RunRequest:
     # A labeller's labels are not known yet.
     if _has_labeller(draft) or not (folder / MANIFEST_NAME).is_file():
         return request
+    return request.with_defaults(fields.BEST_BY.to(AUTO)) if has_imbalanced_labels(folder) else request
+
+
+def has_imbalanced_labels(folder: Path) -> bool:
+    """Return whether the accuracy would say little about the dataset in this folder."""
     dataset = manifest_in(folder)
     if dataset.has_windows or dataset.continuous_label or len(dataset.classes) > MAX_DENSE_CLASSES:
-        return request
+        return False
     sizes = Counter(entry.label for entry in dataset.entries if entry.label is not None).values()
-    return request.with_defaults(fields.BEST_BY.to(AUTO)) if sizes and _is_imbalanced(sizes) else request
+    return bool(sizes) and _is_imbalanced(sizes)
 
 
 def _is_imbalanced(sizes: Collection[int]) -> bool:

@@ -8,7 +8,9 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas import fields
+from fedbus.tools.dashboard import settings_form
 from fedbus.tools.run_control.run_file import resolve_settings
+from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.request import RUN_FILE, RunRequest
 from fedbus.tools.starting.server_data import with_criterion
 
@@ -27,6 +29,16 @@ def test_auto_is_the_default_for_imbalanced_labels(tmp_path, ill, settings, crit
     fedbus.prepare(rows, tmp_path / "data", label="ill", held_out=0.2)
     request = RunRequest.from_settings({"sources": {"data": "data/users"}, **settings}, RUN_FILE, tmp_path)
     assert with_criterion(request).draft.written(fields.BEST_BY) == criterion
+
+
+@pytest.mark.parametrize(("ill", "criterion"), [(20, "auto"), (30, "accuracy")])
+def test_the_dashboard_has_the_same_default(tmp_path, ill, criterion):
+    rows = pd.DataFrame({"age": np.random.default_rng(0).normal(size=100), "ill": np.arange(100) < ill})
+    fedbus.prepare(rows, tmp_path / "data", label="ill", held_out=0.2)
+    upload = RunSources(artifacts=tmp_path / "model", users=tmp_path / "data" / "users")
+    assert {field.name: field.value for field in settings_form.fields(upload)}["best_by"] == criterion
+    command = settings_form.as_command("", {"best_by": "accuracy"}, upload)
+    assert ("--best-by accuracy" in command) == (criterion == "auto")
 
 
 def test_a_target_is_an_accuracy_which_then_also_chooses_the_round(tmp_path):
