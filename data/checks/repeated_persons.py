@@ -1,4 +1,4 @@
-"""Find persons with several rows in a site's table. Intervals assume independent rows, and are then too narrow.
+"""Find persons with several rows that a site has not recognised. Its intervals are then too narrow.
 
 `persons.py` asks whether persons are on both sides of the split. Here the split does not matter, nor the table's size.
 """
@@ -11,7 +11,7 @@ from fedbus.data.checks.advice import finding
 from fedbus.data.checks.persons import Naming, naming_of
 from fedbus.data.checks.survey import Column, Survey
 from fedbus.data.findings import REPEATED_PERSONS, Finding
-from fedbus.data.person_counts import UNKNOWN, Persons, has_many_repeats
+from fedbus.data.person_counts import Persons, has_many_repeats
 from fedbus.data.tables.content import Content
 
 _TELLING = (Naming.NUMBER, Naming.KEY)
@@ -23,24 +23,18 @@ def find_repeated_persons(
 ) -> Iterator[Finding]:
     """Yield at most one finding. It has a `column` if the persons' number is an input.
 
-    Evidence: the site knows its persons, or the values of the column that `person_column` has `guessed` recur.
+    Evidence: the values of the column that `person_column` has `guessed` recur. The site allows for `known` persons.
     Limits: under an unknown name, it misses persons whose rows are not alike. It cannot see a person at two sites.
 
     Args:
         contents: all rows of the site's table, also with the columns that it leaves out, as it often does with ids.
     """
-    if known.indices is not None:
-        name = known.column
-        has_id = known.indices != UNKNOWN
-        rows = int(has_id.sum())
-        persons = known.count(has_id)
-    elif guessed is not None and _is_open(guessed, contents):
-        name = guessed.name
-        content = contents[name] if name in {*contents} else guessed.content
-        rows = content.filled
-        persons = content.distinct
-    else:
+    if known.recur or guessed is None or not _is_open(guessed, contents):
         return
+    name = guessed.name
+    content = contents[name] if name in {*contents} else guessed.content
+    rows = content.filled
+    persons = content.distinct
     if not has_many_repeats(rows, persons):
         return
     evidence = f"{rows:,} rows have only {persons:,} different values in {name}"

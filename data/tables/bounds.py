@@ -1,7 +1,7 @@
 """Read the cells that only limit a value: `<0.5` from a laboratory, and the date 9999-12-31 for "no end".
 
 A model for predictions takes the first for its limit, and the second for a missing value, which has a flag. Either
-would bias an estimate, so they are invalid values in exact regressions and plans.
+would bias an estimate, so they are invalid values in exact regressions, and in plans unless they set `bounds`.
 """
 
 from __future__ import annotations
@@ -37,6 +37,11 @@ def with_bounds(column: Declared, read: ReadColumn, notation: Notation) -> ReadC
     limits = _limits(read.source, notation, column.unit)
     is_limit = ~np.isnan(limits)
     return replace(read, values=np.where(is_limit, limits, read.values), is_invalid=read.is_invalid & ~is_limit)
+
+
+def has_bounds(source: Source) -> bool:
+    """Return whether a column has a cell such as `<0.5`."""
+    return isinstance(source, Cells) and any(is_bound(str(value)) for value in source.values)
 
 
 def with_limits(content: Content, notation: Notation) -> Content:

@@ -26,7 +26,7 @@ Acceptable = Literal[
     "single_rows",
 ]
 """The questions for which a schema can accept the usual reading."""
-Question = Literal[Acceptable, "years", "labels", "dates", "zones", "mixed", "damaged", "header"]
+Question = Literal[Acceptable, "years", "labels", "dates", "zones", "mixed", "damaged", "header", "bounds"]
 Ids = Literal["named", "plain", "guessed", "none"]
 """A site's ids of persons: under a header such as `patient_id`, under a vaguer one, only suspected, or absent."""
 
@@ -145,6 +145,12 @@ WORDINGS: dict[Question, Wording] = {
         'without a type. If other sites have only codes, name both, as in {{ 1 = "Dead", Dead = "Dead" }}. As an event '
         'or a condition, compare it with a name, as in == "Dead".',
         'List the labels of {column} in the schema instead of its codes, as in "categories": ["Female", "Male"].',
+    ),
+    "bounds": Wording(
+        "{column} has cells such as <0.5 or >20, which only limit a value",
+        "To count each as its limit, add under [variables]: {key} = {{ bounds = true }}. That narrows the spread, so "
+        "if they are many, analyse bands of cut() with the limits inside the outer ones.",
+        "The site replaces each with a number, with --map.",
     ),
     "dates": _for_site("{column} does not have dates in a known notation", "write these dates as 2024-05-31"),
     "zones": _for_site(

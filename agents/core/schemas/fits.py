@@ -126,8 +126,9 @@ PLAN_ADVICE: dict[RemarkKind, str] = {
     "earlier_subsets": "put related analyses into one plan, because a site compares each plan with its earlier ones",
     "missing_column": "a site renames a column with --map, and releases one that looks like an id with --allow. "
     "In a rehearsal, rename it in the files",
-    "unfit": "the site's log names the invalid values. Add them to their column's 'categories', 'range' or "
-    "'missing' under [variables], or exclude their rows with 'where'. The site can correct a misspelling with --map",
+    "unfit": "the site's log names the invalid values. Under [variables], add valid ones to their column's "
+    "'categories' or 'range', and codes to 'missing'. Exclude undefined ones, such as log(0), with 'where'. The site "
+    "can correct a misspelling with --map",
 }
 """What the analyst can change about the obstacles of a plan."""
 

@@ -10,6 +10,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
+from fedbus.data.person_counts import UNKNOWN
 from fedbus.statistics.fits.row_support import Support
 from fedbus.statistics.studies.expressions import Frame, Mask, are_true, values_of
 from fedbus.statistics.studies.plan import Entry, PlanVariable, StudyPlan
@@ -91,6 +92,10 @@ class Analysis(ABC, Generic[EntryT, State]):
         """The plan's criteria, and then its own."""
         return *self.plan.where, *self.entry.where
 
+    def are_considered(self, frame: Frame) -> Mask:
+        """Return the rows that it uses if they meet its criteria."""
+        return np.ones(frame.rows, bool)
+
     @property
     @abstractmethod
     def releases(self) -> str:
@@ -129,6 +134,22 @@ class Analysis(ABC, Generic[EntryT, State]):
 def are_selected(criteria: Sequence[PlanVariable], frame: Frame) -> Mask:
     """Return which rows meet all criteria. Raise AnalysisRefusedError if that depends on an unfit value."""
     return _are_kept(criteria, frame, np.ones(frame.rows, bool), are_true)
+
+
+def until_first_selected(criteria: Sequence[PlanVariable], frame: Frame, by: PlanVariable | None = None) -> Mask:
+    """Return the rows that follow no selected row of the same person and group. A row without an id follows none."""
+    persons = frame.persons.indices
+    if persons is None:
+        return np.ones(frame.rows, bool)
+    keys = persons
+    if by:
+        groups = np.unique(values_of(by.expression, frame), return_inverse=True)[1]
+        keys = persons * frame.rows + groups
+    owners = np.unique(keys, return_inverse=True)[1]
+    selected = np.flatnonzero(are_selected(criteria, frame))
+    firsts = np.full(frame.rows, frame.rows)
+    np.minimum.at(firsts, owners[selected], selected)
+    return np.asarray((np.arange(frame.rows) <= firsts[owners]) | (persons == UNKNOWN))
 
 
 def are_complete(variables: Sequence[PlanVariable], frame: Frame, among: Mask) -> Mask:

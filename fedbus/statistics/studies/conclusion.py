@@ -9,6 +9,7 @@ from fedbus.data.wording import number_of, one_line, some_of
 from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.site_notes import remarked_columns
 from fedbus.statistics.fits.site_readers import on_guessing_sites, on_other_labels
+from fedbus.statistics.studies.descriptions.curves import without_tests
 from fedbus.statistics.studies.differences import differences_in
 from fedbus.statistics.studies.doubts import doubts_in_words, is_among
 from fedbus.statistics.studies.expressions import columns_of
@@ -16,11 +17,19 @@ from fedbus.statistics.studies.method import method_sentences
 from fedbus.statistics.studies.misread_columns import misread_columns
 from fedbus.statistics.studies.model import Cause, SetAside, StudyModel
 from fedbus.statistics.studies.models.level_counts import with_level_counts
-from fedbus.statistics.studies.plan import Entry, ModelEntry, SiteEffectsEntry, ValidationEntry
+from fedbus.statistics.studies.plan import (
+    BaselineEntry,
+    CurvesEntry,
+    Entry,
+    ModelEntry,
+    SiteEffectsEntry,
+    ValidationEntry,
+)
 from fedbus.statistics.studies.plan_checks import analysed_in, columns_used
-from fedbus.statistics.studies.reasons import Circumstances, reasons_for
+from fedbus.statistics.studies.reasons import SHOWN_SITES, Circumstances, reasons_for
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, StudyResult
+from fedbus.statistics.studies.results.descriptions import CurvesResult
 from fedbus.statistics.studies.results.models import ModelResult
 
 _SHOWN_ANALYSES = 10
@@ -30,6 +39,11 @@ _WARNINGS: dict[RemarkKind, str] = {
     "mostly_gaps": "Most rows have a missing value in {columns}. This concerns {analyses}.",
     "missing_misfits": "Invalid values count as missing in {columns}. This concerns {analyses}.",
 }
+_FIRST_ROWS = (
+    'To count each person once, add under [{name}]: rows = "first". That takes the first row in the site\'s table; '
+    "'where' can choose another."
+)
+_ALL_ROWS = 'To describe visits or other rows instead, add: rows = "all".'
 
 
 def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> StudyResult:
@@ -51,7 +65,7 @@ def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> Stu
             *_on_readers(study, run),
             *_differences(study, names, run),
             *run.warnings,
-            *_warnings(names, run),
+            *_warnings(study, names, run),
         ),
     )
 
@@ -64,12 +78,37 @@ def _result_of(
     wrong = tuple(one_line(misread[name]) for name in columns_used(analysis.entry, study.plan) if name in misread)
     try:
         if not (causes or wrong):
-            return _unless_ids_are_missing(analysis.entry, analysis.result(study.states[index], run.minimum), run)
+            result = analysis.result(study.states[index], run.minimum)
+            if isinstance(analysis.entry, BaselineEntry | CurvesEntry):
+                return _unless_persons_recur(analysis.entry, index, result, study, run)
+            return _unless_ids_are_missing(analysis.entry, result, run)
     except AnalysisRefusedError as error:
         causes = (Cause(kind=error.refusal.kind, subject=error.refusal.subject),)
     except WRONG_NUMBERS:
         causes = (Cause(kind="wrong_numbers"),)
     return RefusedResult(reasons=reasons_for(analysis, index, causes, run) or wrong)
+
+
+def _unless_persons_recur(
+    entry: BaselineEntry | CurvesEntry, index: int, result: AnalysisResult, study: StudyModel, run: Circumstances
+) -> AnalysisResult | RefusedResult:
+    sites = [
+        site
+        for site, answer in run.answers.items()
+        for remark in answer.remarks
+        # The recordings of earlier versions have results despite this remark.
+        if remark.kind == "repeated" and index in remark.analyses and answer.stops_for_doubts
+    ]
+    if sites and entry.rows is None:
+        cause = f"At {some_of(sites, SHOWN_SITES)}, persons have several rows, and would count once for each."
+        others = [_ALL_ROWS] if isinstance(entry, BaselineEntry) else []
+        return RefusedResult(reasons=(one_line(cause), _FIRST_ROWS.format(name=entry.name), *others))
+    if entry.rows != "first":
+        return result
+    columns = columns_used(entry, study.plan)
+    if columns and (refusal := missing_ids(run.answers, columns[0], is_clustered=True, in_plan=True)):
+        return RefusedResult(reasons=(one_line(refusal),))
+    return without_tests(result) if sites and isinstance(result, CurvesResult) else result
 
 
 def _unless_ids_are_missing(entry: Entry, result: AnalysisResult, run: Circumstances) -> AnalysisResult | RefusedResult:
@@ -97,18 +136,21 @@ def _differences(study: StudyModel, indices: Iterable[int], run: Circumstances) 
     return doubts_in_words([doubt for doubt in doubts if not is_among(doubt, run.warnings)])
 
 
-def _warnings(names: dict[int, str], run: Circumstances) -> Iterator[str]:
+def _warnings(study: StudyModel, names: dict[int, str], run: Circumstances) -> Iterator[str]:
     """Yield the sites' findings in the analyses that have a result, whose ``names`` are given by index."""
+    entries = enumerate(study.plan.entries)
+    settled = {index for index, entry in entries if isinstance(entry, BaselineEntry | CurvesEntry) and entry.rows}
     for kind, warning in _WARNINGS.items():
+        concerned = names.keys() - settled if kind == "repeated" else {*names}
         remarks: list[Remark] = []
         sites = set()
         for site, answer in run.answers.items():
             for remark in answer.remarks:
-                if remark.kind == kind and names.keys() & remark.analyses:
+                if remark.kind == kind and concerned.intersection(remark.analyses):
                     remarks.append(remark)
                     sites.add(site)
         if remarks:
-            indices = {index for remark in remarks for index in remark.analyses}
+            indices = {index for remark in remarks for index in remark.analyses} & concerned
             analyses = some_of([name for index, name in names.items() if index in indices], _SHOWN_ANALYSES)
             columns = remarked_columns(remarks)
             yield one_line(warning.format(columns=columns, analyses=analyses, sites=number_of(len(sites), "sites")))

@@ -25,6 +25,8 @@ def method_sentences(study: StudyModel, run: Circumstances) -> Iterator[str]:
     if run.minimum > 1:
         yield "Smaller counts, such as those of rows left out, can still appear in the results or follow from them."
     criteria = "; ".join(criterion.label or criterion.text for criterion in study.plan.where)
+    if bounded := [column.name for column in study.plan.columns if column.bounds]:
+        yield one_line(f"Values below or above a limit of measurement counted as that limit in {', '.join(bounded)}.")
     if criteria:
         yield one_line(f"Only rows that met these criteria were analysed: {criteria}.")
 

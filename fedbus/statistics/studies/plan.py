@@ -34,6 +34,7 @@ class DeclaredColumn(Frozen):
         missing: the numbers and words that stand for a missing value.
         misfits: whether a cell of another type, category or range is unfit or counts as missing.
         merges_spellings: whether words that differ only in case are one category, even where a site would ask.
+        bounds: whether a cell such as <0.5 counts as its limit.
         accept: the doubts that the analyst has found to be unfounded.
     """
 
@@ -46,7 +47,13 @@ class DeclaredColumn(Frozen):
     missing: tuple[FiniteFloat | Name, ...] = Field(default=(), max_length=limits.MAX_LISTED_VALUES)
     misfits: Literal["stop", "missing"] = "stop"
     merges_spellings: bool = optional(False, "sites of c3590a83f cannot read a plan that sets it")
+    bounds: bool = optional(False, "earlier sites cannot read a plan that sets it")
     accept: tuple[Accepted, ...] = optional((), "far numbers that are real, or real differences between the sites")
+
+    @property
+    def only_tells_gaps(self) -> bool:
+        """Whether all its words have the same value, which is enough for ``is.na``."""
+        return self.type == "category" and not self.categories
 
 
 class PlanVariable(Frozen):
@@ -120,6 +127,7 @@ class BaselineEntry(_Entry):
     kind: Literal["baseline"] = "baseline"
     by: PlanVariable | None = None
     variables: tuple[PlanVariable, ...] = Field(min_length=1, max_length=limits.MAX_TERMS)
+    rows: Literal["first", "all"] | None = optional(None, "which of a person's selected rows count")
 
 
 class ModelEntry(_Entry):
@@ -146,6 +154,7 @@ class CurvesEntry(_Entry):
     by: PlanVariable | None = None
     every: Duration
     until: Duration | None = None
+    rows: Literal["first"] | None = optional(None, "which of a person's selected rows in a group count")
 
 
 class ValidationEntry(_Entry):

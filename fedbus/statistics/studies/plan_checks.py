@@ -157,7 +157,7 @@ def _plan_faults(plan: StudyPlan, expressions: Sequence[Expression]) -> Iterator
 def _is_consistent(column: DeclaredColumn) -> bool:
     if column.low is not None and column.high is not None and column.low > column.high:
         return False
-    return bool(column.categories) == (column.type == "category") and not _repeats(column.categories)
+    return (column.type == "category" or not column.categories) and not _repeats(column.categories)
 
 
 def _entry_faults(entry: Entry) -> Iterator[str]:

@@ -164,6 +164,7 @@ class Inspection:
     def _dropped(self, computed: Computed) -> int:
         """Count the persons who have all columns of a variable, and whose value it makes missing all the same."""
         rows = self._have_values(_needed(self._analysis.entry), besides=computed.variable)
+        rows &= self._analysis.are_considered(self._frame)
         for criterion in self._analysis.criteria:
             rows &= are_true(values_of(criterion.expression, self._frame))
         for name in columns_of(computed.variable.expression):
@@ -184,7 +185,7 @@ class Inspection:
             return
         passes = np.array([are_true(values_of(criterion.expression, self._frame)) for criterion in criteria])
         is_selected = passes.all(axis=0)
-        offered = self._have_values(_needed(self._analysis.entry))
+        offered = self._have_values(_needed(self._analysis.entry)) & self._analysis.are_considered(self._frame)
         # Leaving out missing values is what each model does. A criterion may give other analyses that model's rows.
         for name in columns_analysed(self._analysis.plan, criteria):
             offered &= is_selected | ~np.isnan(self._frame.columns[name])

@@ -45,10 +45,14 @@ def _has_two_letters_for_one_answer(column: SiteColumn) -> bool:
 
 
 class PlanColumn:
-    """A column as sites get it (``declared``) and as formulas use it (``value``). It can raise MistakeError."""
+    """A column as sites get it (``declared``) and as formulas use it (``value``). It can raise MistakeError.
+
+    If it ``lacks_categories``, formulas may only ask whether it is missing.
+    """
 
     def __init__(self, name: str, declaration: Declaration, by_site: BySite) -> None:
         self.may_lack_levels = False
+        self.lacks_categories = False
         self._name = name
         self._declaration = declaration
         self._by_site = with_common_type(with_estimates(by_site))
@@ -58,6 +62,8 @@ class PlanColumn:
         self._check_usable()
         names = self._declared_names()
         kind = self._declared_type(names) or self._shown_type()
+        if declaration.bounds and kind != "number":
+            raise MistakeError(f'bounds do not fit the type "{kind}"; delete the key')
         categories: tuple[Category, ...] = ()
         if kind == "category":
             categories = self._categories(names)
@@ -72,9 +78,10 @@ class PlanColumn:
             low=low,
             high=high,
             unit=self._unit() if kind == "number" else "",
-            missing=tuple(map(code_text, declaration.missing) if categories else declaration.missing),
+            missing=tuple(map(code_text, declaration.missing) if kind == "category" else declaration.missing),
             misfits=declaration.misfits,
-            merges_spellings=bool(categories) and declaration.spellings == "merge",
+            bounds=declaration.bounds,
+            merges_spellings=self.lacks_categories or (bool(categories) and declaration.spellings == "merge"),
             accept=tuple(dict.fromkeys(declaration.accept)),
         )
         if kind == "number":
@@ -86,13 +93,16 @@ class PlanColumn:
 
     def rely_on_shown_values(self) -> None:
         """Accept the summaries' values as all its levels, unless a site surely has another, and would refuse."""
-        may_hide_spellings = self._declaration.spellings == "merge"
-        if not may_hide_spellings and has_unnamed_values([*self._words, *self._missing], self._by_site):
+        if self._has_hidden_values():
             raise MistakeError(
                 f"{self._name} has rare values besides {listed(sorted_as_in_r(self._words))}, which the summaries "
                 'hide; list all its categories in [variables], or list some and add misfits = "missing"'
             )
         self.may_lack_levels = any(column.hidden or column.noise for column in self._by_site.values())
+
+    def _has_hidden_values(self) -> bool:
+        may_hide_spellings = self._declaration.spellings == "merge"
+        return not may_hide_spellings and has_unnamed_values([*self._words, *self._missing], self._by_site)
 
     def _check_usable(self) -> None:
         if any(len(column.sums) > 1 for column in self._by_site.values()):
@@ -123,6 +133,8 @@ class PlanColumn:
             if kind not in (None, "category"):
                 raise MistakeError(f'these categories do not fit type = "{kind}"; delete one of the two keys')
             return "category"
+        if self._declaration.bounds and kind is None:
+            return "number"
         if self._declaration.range and kind is None:
             return "date" if isinstance(self._declaration.range[0], date) else "number"
         return kind
@@ -195,6 +207,8 @@ class PlanColumn:
             raise MistakeError(f"{self._not_shown('categories')}; list them in [variables]")
         elif self._declaration.misfits == "missing":
             raise MistakeError("rare categories would count as missing without notice; list the categories too")
+        elif self._has_hidden_values():
+            self.lacks_categories = True
         else:
             names = {word: word for word in sorted_as_in_r(self._words)}
             self.rely_on_shown_values()

@@ -57,7 +57,7 @@ class SiteComparison:
             detail = f"no usable summary has come from {listed(silent, _SHOWN_SITES)}, so the sites are not compared"
             doubts.append(ColumnDoubt("no_summary", detail=detail, sites=silent))
         for column in columns:
-            if column.type != "id":
+            if column.type != "id" and not column.only_tells_gaps:
                 compared = _ComparedColumn(column, self.summaries_of(column.name), names.get(column.name))
                 doubts += compared.doubts(has_outlines=has_outlines)
                 doubts += self._where_not_shown(column, compared.shown)
@@ -119,10 +119,11 @@ class _ComparedColumn:
     def _check_invalid_values(self) -> None:
         column = self._column
         sites = [site for site, summary in self._by_site.items() if summary.invalid]
-        if sites and column.misfits == "stop" and not column.missing:
+        if sites and column.misfits == "stop" and not (column.missing or column.bounds):
+            as_limits = "bounds = true for cells such as <0.5, or " if column.type == "number" else ""
             self._as("misfits")(
                 f'{self._name} has values at {listed(sites)} that are invalid for the type "{column.type}"; an '
-                'analysis that meets one is refused, unless you declare misfits = "missing"'
+                f'analysis that meets one is refused, unless you declare {as_limits}misfits = "missing"'
             )
 
     def _check_listed(self) -> None:

@@ -51,7 +51,7 @@ class EntryReader:
                     by = self._groups(self.scope.parse(section.by, self.place / "by"))
             with mistakes.at():
                 variables = each(self._described, dict.fromkeys(section.columns))
-        yield BaselineEntry(name=self._name, by=by, variables=tuple(variables))
+        yield BaselineEntry(name=self._name, by=by, variables=tuple(variables), rows=section.rows)
 
     def model(self, section: ModelSection) -> Iterator[Entry]:
         """Yield a model, and then any comparison of its sites."""
@@ -79,7 +79,9 @@ class EntryReader:
                 by = self._groups(right_side)
             if section.until is not None and section.until < section.every:
                 mistakes.add("this must be at least as large as every", self.place / "until")
-        yield CurvesEntry(name=self._name, time=time, event=event, by=by, every=section.every, until=section.until)
+        yield CurvesEntry(
+            name=self._name, time=time, event=event, by=by, every=section.every, until=section.until, rows=section.rows
+        )
 
     def validation(self, section: ValidationSection) -> Iterator[Entry]:
         """Yield the scores of given coefficients, and for probabilities their calibration plot."""

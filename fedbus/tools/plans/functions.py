@@ -102,7 +102,7 @@ def _extreme(node: Node, scope: Resolver) -> Value:
 
 
 def _is_missing(node: Node, scope: Resolver) -> Value:
-    return condition(call("is.na", _argument(node, scope).expression))
+    return condition(call("is.na", scope.without_categories(node.only_argument()).expression))
 
 
 def _chosen(node: Node, scope: Resolver) -> Value:

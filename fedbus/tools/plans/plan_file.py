@@ -90,6 +90,7 @@ class Declaration(Section):
         [], max_length=MAX_LISTED_VALUES, description=f'up to {MAX_LISTED_VALUES:,} codes, such as [999, "refused"]'
     )
     misfits: Literal["stop", "missing"] = Field("stop", description='"stop" or "missing"')
+    bounds: bool = Field(False, description="true or false, without quotes")
     spellings: Literal["ask", "merge"] = Field("ask", description='"ask" or "merge"')
     accept: Annotated[list[Accepted], BeforeValidator(_as_list)] = Field(
         [], description='a list with "codes", "differences" or "single_rows"'
@@ -110,6 +111,7 @@ class BaselineSection(AnalysisSection):
     columns: Annotated[list[str], BeforeValidator(_as_list)] = Field(
         min_length=1, max_length=MAX_TERMS, description=f'a list of 1 to {MAX_TERMS} variables, such as ["age", "sex"]'
     )
+    rows: Literal["first", "all"] | None = Field(None, description='"first" or "all"')
 
 
 class RegressionSection(AnalysisSection):
@@ -141,6 +143,7 @@ class CurvesSection(AnalysisSection):
     formula: str = Field(description='a text such as "Surv(days, died) ~ arm"')
     every: float = Field(gt=0, description="a positive number without quotes: the time between two points")
     until: float | None = Field(None, gt=0, description="a positive number without quotes: the end of follow-up")
+    rows: Literal["first"] | None = Field(None, description='"first"')
 
 
 SectionT = TypeVar("SectionT", bound=Section)

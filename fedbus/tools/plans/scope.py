@@ -43,7 +43,7 @@ class Scope:
         self._values: dict[str, Value | None] = {}
         self.definitions: dict[str, str] = {}
         self._size = 0
-        self._labeller = Labeller(self.value)
+        self._labeller = Labeller(self.without_categories)
 
     def declare(self, variables: Mapping[str, object], mistakes: Mistakes) -> None:
         """Resolve all entries of ``[variables]``, so that a misspelt one cannot go unnoticed."""
@@ -103,10 +103,17 @@ class Scope:
             if self.is_site(node):
                 value = self._site()
             elif node.kind == "name":
-                value = self._named(self._usual(node.word))
+                value = self._with_categories(self._usual(node.word))
             else:
                 value = replace(value_of(node, self), label=self._labeller.label(node))
         return replace(value, text=node.text)
+
+    def without_categories(self, node: Node) -> Value:
+        """Return a value for its label or its missing values. A column may lack its categories then."""
+        if node.kind != "name" or self.is_site(node):
+            return self.value(node)
+        with located(node.place):
+            return self._named(self._usual(node.word))
 
     def variable(self, value: Value, expression: Expression, levels: tuple[str, ...] = ()) -> PlanVariable:
         """Return a value as sites get it, in the form that its role needs."""
@@ -159,6 +166,13 @@ class Scope:
 
     def _usual(self, name: str) -> str:
         return self._usual_names.get(plain(name), plain(name))
+
+    def _with_categories(self, name: str) -> Value:
+        value = self._named(name)
+        if name in self._columns and self._columns[name].lacks_categories:
+            self._values[name] = None
+            self._columns[name].rely_on_shown_values()
+        return value
 
     def _named(self, name: str) -> Value:
         if not self.has(name):

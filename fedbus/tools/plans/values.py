@@ -160,6 +160,9 @@ class Resolver(Protocol):
     def value(self, node: Node) -> Value:
         """Return the value of an operand."""
 
+    def without_categories(self, node: Node) -> Value:
+        """Return the value of an operand whose categories do not matter."""
+
     def rely_on_shown_values(self, value: Value) -> None:
         """Accept a number's known values as all its levels, or raise MistakeError."""
 

@@ -135,7 +135,7 @@ class Encoder:
         unknown = sorted({*frequent} - {*classes})
         if classes and unknown:
             message = f"this site has the class {listed(map(quoted, unknown))}, and the run only {listed(classes, 20)}"
-            raise SiteProblemError("unknown_class", message, hint=table_fit.MAP_HINT)
+            raise SiteProblemError("unknown_class", message, hint=table_fit.CLASS_HINT)
 
     def _prepared(self, examples: Examples) -> Examples:
         """Check examples that ``fedbus data prepare`` has encoded already."""

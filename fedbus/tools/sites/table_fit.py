@@ -40,7 +40,11 @@ from fedbus.data.wording import listed, number_of, quoted
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 
 SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
-MAP_HINT = f"if only the name differs, join again with --map; otherwise {SCHEMA_HINT}"
+_MAP_HINT = f"if only the name differs, join again with --map; otherwise {SCHEMA_HINT}"
+CLASS_HINT = (
+    'if only the name differs, join again with --map; otherwise ask the coordinator to add it to "classes" in the '
+    "schema, or to name all classes with fedbus site schema --classes"
+)
 _FEWEST_INVALID_VALUES = 10
 """Fewest cells that show another type. At a tiny site, most cells of a column can be like ``<5`` by chance."""
 _FLOAT32_ERROR = 1e-6
@@ -55,7 +59,7 @@ def with_columns(table: Table, names: Sequence[str], setup: SiteSetup) -> Table:
         if folded(name) in withheld:
             raise _missing(name, "--without leaves it out", SCHEMA_HINT)
         if name not in table.columns:
-            raise _missing(name, f"{table.source} has {table.names}", MAP_HINT)
+            raise _missing(name, f"{table.source} has {table.names}", _MAP_HINT)
     return table
 
 

@@ -16,7 +16,15 @@ from fedbus.agents.core.learning.small_cells import are_small, dominating, is_ne
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.wording import number_of, quoted, some_of
-from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_complete, are_selected
+from fedbus.statistics.studies.analysis import (
+    Analysis,
+    Part,
+    SmallCount,
+    StepGuard,
+    are_complete,
+    are_selected,
+    until_first_selected,
+)
 from fedbus.statistics.studies.descriptions.baseline_cells import BaselineCells, Cells
 from fedbus.statistics.studies.descriptions.counting import (
     ALL_ROWS,
@@ -42,6 +50,10 @@ _METHOD = (
     "Numbers were described by their mean and standard deviation, and categories by their count and their "
     "percentage of the rows with a value."
 )
+_ON_ROWS = {
+    "first": "Each person counts once, with the first selected row in the site's table.",
+    "all": "The table describes rows, not persons: a person counts once for each row, also in the means.",
+}
 
 
 class BaselineState(Frozen):
@@ -126,10 +138,16 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
             words += "; for numbers also their sum, their sum of squares, and how often the most frequent one occurs"
         return f"for each group {words}" if self.entry.by else words
 
+    def are_considered(self, frame: Frame) -> Mask:
+        """Leave out a person's later rows, if the plan says so."""
+        if self.entry.rows == "first":
+            return until_first_selected(self.criteria, frame)
+        return super().are_considered(frame)
+
     def part_of(self, frame: Frame) -> Part[BaselineState]:
         """Count and sum a site's rows."""
         by = self.entry.by
-        is_selected = are_selected(self.criteria, frame)
+        is_selected = are_selected(self.criteria, frame) & self.are_considered(frame)
         is_used = are_complete([by] if by else [], frame, is_selected)
         groups = np.zeros(frame.rows, np.int64)
         groups[is_used] = group_indices(by, frame[is_used])
@@ -281,6 +299,8 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
         return cells if self.entry.by else cells[:1]
 
     def _notes(self, lines: tuple[BaselineLine, ...], ungrouped: int, minimum: int) -> Iterator[str]:
+        if self.entry.rows:
+            yield _ON_ROWS[self.entry.rows]
         if self.entry.by and ungrouped:
             rows = f"fewer than {minimum} rows" if ungrouped < minimum else number_of(ungrouped, "rows")
             yield f"The table leaves out {rows} without a value of {self.entry.by.label}."

@@ -20,7 +20,15 @@ from fedbus.agents.core.learning.small_cells import are_small, is_small
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.person_counts import UNKNOWN, Persons
 from fedbus.data.wording import listed, number_of
-from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_complete, are_selected
+from fedbus.statistics.studies.analysis import (
+    Analysis,
+    Part,
+    SmallCount,
+    StepGuard,
+    are_complete,
+    are_selected,
+    until_first_selected,
+)
 from fedbus.statistics.studies.descriptions.counting import (
     as_counts,
     cross_table,
@@ -54,6 +62,15 @@ _LIFE_TABLE = (
 )
 _MEDIANS = "Median survival has Brookmeyer and Crowley's interval, and median follow-up is by reverse Kaplan-Meier."
 _LOG_RANK = "Log-rank tests used the exact times."
+
+
+def without_tests(result: CurvesResult) -> CurvesResult:
+    """Return curves whose groups share persons, as with a treated and an untreated eye."""
+    if not result.tests:
+        return result
+    note = "There is no log-rank test, because a person can be in several groups. Cox's model allows for that."
+    method = tuple(sentence for sentence in result.method if sentence != _LOG_RANK)
+    return result.model_copy(update={"tests": (), "method": method, "notes": (*result.notes, note)})
 
 
 class _Totals(NamedTuple):
@@ -116,10 +133,16 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
             counts += ", by group and with the sums of a log-rank test"
         return f"{counts}; these can show how many rows were censored in a step or ended on its last time, however few"
 
+    def are_considered(self, frame: Frame) -> Mask:
+        """Leave out a person's later rows in each group, if the plan says so."""
+        if self.entry.rows == "first":
+            return until_first_selected(self.criteria, frame, self.entry.by)
+        return super().are_considered(frame)
+
     def part_of(self, frame: Frame) -> Part[CurvesState]:
         """Count a site's rows. Refuse for an impossible time or event."""
         entry = self.entry
-        is_selected = are_selected(self.criteria, frame)
+        is_selected = are_selected(self.criteria, frame) & self.are_considered(frame)
         has_event = ~np.isnan(values_of(entry.event.expression, frame))
         others = [entry.time, entry.by] if entry.by else [entry.time]
         is_used = are_complete(others, frame, is_selected & has_event)
@@ -260,6 +283,8 @@ class CurvesAnalysis(Analysis[CurvesEntry, CurvesState]):
                 yield log_rank_test("log-rank", by.text, log_rank_sums(table.events, table.at_risk), groups)
 
     def _notes(self, curves: tuple[SurvivalCurve, ...], distance: float, *, is_tested: bool) -> Iterator[str]:
+        if self.entry.rows:
+            yield "A person counts once in a curve, with the first selected row in the site's table."
         if distance:
             rounded_up = Context(prec=2, rounding=ROUND_UP).create_decimal(distance)
             yield (

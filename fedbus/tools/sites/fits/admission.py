@@ -30,7 +30,7 @@ from fedbus.tools.sites.fits.reading import ReadRows
 from fedbus.tools.sites.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.tools.sites.table_fit import MAP_HINT, invalid_values_in_words
+from fedbus.tools.sites.table_fit import CLASS_HINT, invalid_values_in_words
 
 _NAME_THE_TABLE = "name the table itself, and not the prepared folder"
 
@@ -164,7 +164,7 @@ def _on_invalid_values(
         cells = {cell: count for cell, count in invalid.cells.items() if invalid.persons[cell] >= fewest}
         if not cells:
             continue
-        if variable.levels and index in stops and not fit.is_for_estimates:
+        if variable.levels and index in stops and not fit.is_for_estimates and _trains_on_many(read, index, min_count):
             _check_classes(formula, [cell for cell in cells if invalid.persons[cell] >= min_count])
         rows = sum(cells.values())
         is_shown = min(rows, read.rows.persons.count(invalid.rows)) >= min_count
@@ -175,11 +175,17 @@ def _on_invalid_values(
         )
 
 
+def _trains_on_many(read: ReadRows, index: int, min_count: int) -> bool:
+    """Return whether the site's summary names an unlisted class. It only counts the training rows."""
+    rows = np.flatnonzero(read.invalid_values[index].rows[: read.training])
+    return bool(read.rows.persons[rows].counts(read.words[index][rows]).max(initial=0) >= min_count)
+
+
 def _check_classes(formula: Formula, unknown: list[str]) -> None:
     if unknown:
         classes = listed(formula.label.levels, 20)
         message = f"this site has the class {listed(map(quoted, sorted(unknown)))}, and the run only {classes}"
-        raise SiteProblemError("unknown_class", message, hint=MAP_HINT)
+        raise SiteProblemError("unknown_class", message, hint=CLASS_HINT)
 
 
 def _code_findings(read: ReadRows, fit: TableFit) -> list[Finding]:

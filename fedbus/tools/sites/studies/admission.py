@@ -188,8 +188,7 @@ class StudyAdmission:
             subject = error.refusal.subject
             reason = analysis.reasons.get(error.refusal.kind, "{subject} has values that are undefined or do not fit")
             sentence = reason.format(subject=short(subject, _SHOWN_VARIABLE))
-            judged.found.append(Obstacle("unfit", self._as_asked(index, subject), sentence))
-            judged.found += self._columns_behind(analysis, subject)
+            judged.found += self._unfit(index, subject, sentence)
             return None
         if self.setup.min_count > 1:
             counts = part.counts()
@@ -214,14 +213,22 @@ class StudyAdmission:
         sentence = OpenQuestion("codes", [f"{code:.10g}" for code in found]).in_words(name)
         yield Obstacle("unfit", name, sentence, "codes", codes)
 
-    def _columns_behind(self, analysis: AnyAnalysis, subject: str) -> Iterator[Obstacle]:
-        """Name the columns of a derived variable that have cells that do not fit. The analyst has to declare those."""
+    def _unfit(self, index: int, subject: str, sentence: str) -> list[Obstacle]:
+        """Name a variable, and its columns that have cells that do not fit. The analyst has to declare those."""
+        analysis = self._reworded[index]
         variables = [*analysis.plan.where, *variables_of(analysis.entry)]
-        derived = [variable.expression for variable in variables if variable.text == subject]
-        columns = columns_of(*(expression for expression in derived if not isinstance(expression, ColumnValue)))
-        for fact in self.read.facts:
-            if fact.kind == "unfit" and fact.column in columns:
-                yield Obstacle("unfit", fact.column, f"{name_in_words(fact.column)} has invalid values")
+        expressions = [variable.expression for variable in variables if variable.text == subject]
+        columns = columns_of(*expressions)
+        facts = [fact for fact in self.read.facts if fact.kind == "unfit" and fact.column in columns]
+        of_columns = [
+            Obstacle("unfit", fact.column, f"{name_in_words(fact.column)} has invalid values", fact.question)
+            for fact in facts
+        ]
+        if any(fact.question for fact in facts):
+            return of_columns
+        of_variable = Obstacle("unfit", self._as_asked(index, subject), sentence)
+        is_plain = all(isinstance(expression, ColumnValue) for expression in expressions)
+        return [of_variable] if is_plain else [of_variable, *of_columns]
 
     def _small_cells(self, index: int, counts: Floats) -> Iterator[Obstacle]:
         if not counts.any():

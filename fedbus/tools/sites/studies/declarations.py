@@ -26,7 +26,9 @@ def as_in_schema(column: DeclaredColumn) -> Column:
         case "number":
             # A plan's range is a rule for single cells. An empty one switches off the guess at another unit.
             codes = tuple(code for code in column.missing if not isinstance(code, str))
-            return NumberColumn(name=column.name, low=0, high=0, unit=column.unit, gap_codes=codes)
+            return NumberColumn(
+                name=column.name, low=0, high=0, unit=column.unit, gap_codes=codes, bounds=column.bounds
+            )
         case "yes-no":
             return YesNoColumn(name=column.name)
         case "date":

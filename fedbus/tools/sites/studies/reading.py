@@ -16,8 +16,9 @@ from fedbus.data.checks.far_codes import may_be_code
 from fedbus.data.person_counts import Persons
 from fedbus.data.questions.column import Answers, AskedColumn, OpenQuestion
 from fedbus.data.sites.source import SiteSource
+from fedbus.data.tables.bounds import has_bounds, with_bounds
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.marks import MISSING_MARKS, NONE
+from fedbus.data.tables.marks import MISSING_MARKS, NONE, is_bound
 from fedbus.data.tables.notation import Notation, find_notation
 from fedbus.data.tables.questions import Question
 from fedbus.data.tables.single_cells import ReadColumn, are_among, cells_of, read_column
@@ -94,7 +95,7 @@ def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
             except SiteProblemError as error:
                 kind: RemarkKind = "missing_column" if error.problem == "missing_column" else "unfit"
                 sentence = f"{error.message}; {error.hint}".replace("the schema", "the plan")
-                question: Question | None = "dates" if (column.type, kind) == ("date", "unfit") else None
+                question = _on_other_type(column, files[0].table) if kind == "unfit" else None
                 read.unusable[column.name] = ColumnFact(kind, column.name, sentence, question=question)
                 continue
             columns[column.name] = _values_noting_facts(column, parts, setup.min_count, read)
@@ -102,6 +103,14 @@ def read_frame(setup: SiteSetup, run: SiteRun, plan: StudyPlan) -> ReadFrame:
             read.questions[column.name] = questions_in_plan(column, asked, plan, source.contents.table)
             read.labels.extend(coded_labels(asked[0], setup, run))
     return read
+
+
+def _on_other_type(column: DeclaredColumn, table: Table) -> Question | None:
+    """Return the question about a column in which most cells are invalid."""
+    if column.type == "date":
+        return "dates"
+    may_have_bounds = column.type == "number" and not column.bounds
+    return "bounds" if may_have_bounds and has_bounds(table.naming([column.name]).cells(column.name)) else None
 
 
 class _FileColumn:
@@ -117,6 +126,8 @@ class _FileColumn:
         self._column = column
         self._notation = notation
         self.read = read_column(declared, table, notation)
+        if column.bounds:
+            self.read = with_bounds(declared, self.read, notation)
         self.is_listed_as_missing = self._are_among(column.missing)
         self.is_invalid = (self.read.is_invalid | _are_outside(self.read.values, column)) & ~self.is_listed_as_missing
         self.has_rare_word = self._have_rare_word(min_count)
@@ -201,7 +212,8 @@ def _values_noting_facts(
             counts += f" (each of fewer than {min_count} persons)"
         read.guessed[name] = ColumnFact("rare_words", name, f"the plan could test for rare words: {counts}")
     read.facts.extend(_on_invalid_values(column, parts, read.frame.persons))
-    read.facts.extend(_doubts(column, values, min_count, read.frame.persons))
+    if not column.only_tells_gaps:
+        read.facts.extend(_doubts(column, values, min_count, read.frame.persons))
     if column.type == "number" and "codes" not in column.accept:
         codes = codes_among(values[np.isfinite(values)])
         # Two limits vouch for the numbers between them. But they often include 0 or 999 unawares.
@@ -243,7 +255,8 @@ def _on_invalid_values(column: DeclaredColumn, parts: Sequence[_FileColumn], per
     kind: RemarkKind = "missing_misfits" if column.misfits == "missing" else "unfit"
     sentence = table_fit.invalid_values_in_words(column.name, cells, location)
     concerned = persons.count(np.concatenate([part.is_invalid for part in parts]))
-    yield ColumnFact(kind, column.name, sentence, cells.total(), persons=concerned)
+    are_bounds = column.type == "number" and not column.bounds and any(map(is_bound, cells))
+    yield ColumnFact(kind, column.name, sentence, cells.total(), "bounds" if are_bounds else None, concerned)
 
 
 def _doubts(column: DeclaredColumn, values: Floats, min_count: int, persons: Persons) -> Iterator[ColumnFact]:

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.fits import (
 from fedbus.data.wording import quoted, short
 from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.description import LONGEST_NAME
-from fedbus.statistics.studies.plan import CalibrationEntry, CurvesEntry
+from fedbus.statistics.studies.plan import BaselineEntry, CalibrationEntry, CurvesEntry
 from fedbus.tools.sites.coded_labels import fitting_a_join
 from fedbus.tools.sites.participant import OwnCells
 from fedbus.tools.sites.studies.admission import StudyAdmission
@@ -95,7 +95,7 @@ def _remarks(admission: StudyAdmission) -> Iterator[tuple[Remark, int]]:
 
 
 def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
-    """Yield the curves and plots that take several rows of a person for independent. A criterion can leave only one."""
+    """Yield the tables, curves and plots in which a person has several rows. A criterion can leave only one."""
     persons = admission.read.frame.persons
     if clusters_of(persons) is None:
         return
@@ -103,7 +103,8 @@ def _with_repeated_persons(admission: StudyAdmission) -> Iterator[int]:
     for index, entry in enumerate(admission.plan.entries):
         # All other analyses cluster their errors, and the plot of a validation with a cluster has its own note.
         is_plot = isinstance(entry, CalibrationEntry) and entry.regression.cluster is None
-        if not (is_plot or isinstance(entry, CurvesEntry)):
+        is_open_table = isinstance(entry, BaselineEntry) and entry.rows is None
+        if not (is_plot or is_open_table or isinstance(entry, CurvesEntry)):
             continue
         has_guess = not admission.read.guessed.keys().isdisjoint(admission.judged[index].columns)
         if has_guess and not admission.run.has_approved_small_cells:
@@ -124,7 +125,7 @@ def own_cells_of(admission: StudyAdmission) -> OwnCells:
         if admission.is_judged_in_total(index) and judged.found and not judged.lasting:
             others.append(("small cells or nearly equal sets of rows here go into the masked total", index))
     column = quoted(admission.read.frame.persons.column)
-    sentence = f"values of {column} recur; if these are persons, the intervals are too narrow"
+    sentence = f"values of {column} recur, so a person counts several times"
     others += [(sentence, index) for index in _with_repeated_persons(admission)]
     facts = [fact.sentence for fact in admission.read.facts]
     if any(fact.kind == "unfit" for fact in admission.read.facts):

@@ -34,7 +34,13 @@ from fedbus.tools.sites.outdated import unreadable_error
 from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.plain_words import PlainWords, cell_in_words, name_in_words, number_in_words
 
-_TYPES = {"number": "numbers", "yes-no": "yes or no", "date": "dates", "id": "only groups the rows, and never leaves"}
+_TYPES = {
+    "number": "numbers",
+    "yes-no": "yes or no",
+    "date": "dates",
+    "category": "any word",
+    "id": "only groups the rows, and never leaves",
+}
 _FAMILIES: dict[ModelFamily, str] = {"gaussian": "linear", "binomial": "logistic", "poisson": "Poisson", "cox": "Cox"}
 _OUTLINES = "sends to compare codes and units, for each column of numbers: its frequent codes, such as 0/1 or 1/2"
 _UNMASKED_OUTLINES = (
@@ -123,13 +129,15 @@ def _each_clause_once(releases: Mapping[int, str]) -> Iterator[str]:
 
 def _reading_of(column: DeclaredColumn) -> Iterator[str]:
     """Yield each word and limit that decides how a column is read, because any of them could single out a person."""
-    yield " / ".join(map(repr, column.categories)) if column.type == "category" else _TYPES[column.type]
+    yield " / ".join(map(repr, column.categories)) or _TYPES[column.type]
     if column.unit:
         yield f"in {column.unit!r}"
     if column.low is not None:
         yield f"at least {cell_in_words(column.low, column)}"
     if column.high is not None:
         yield f"at most {cell_in_words(column.high, column)}"
+    if column.bounds:
+        yield "a cell such as <5 counts as 5"
     if column.merges_spellings:
         yield "in any case"
     missing = [repr(code) if isinstance(code, str) else number_in_words(code) for code in column.missing]
@@ -149,11 +157,12 @@ class _EntryWords(PlainWords):
             case FlowEntry():
                 return "how many rows meet these conditions"
             case BaselineEntry():
-                return f"a table of {self._list(*entry.variables)}{self._by(entry.by)}"
+                return f"a table of {self._list(*entry.variables)}{self._by(entry.by)}{self._rows(entry)}"
             case CurvesEntry():
                 until = f" up to {number_in_words(entry.until)}" if entry.until else ""
                 grid = f"in steps of {number_in_words(entry.every)}{until}"
-                return f"survival curves of {self._outcome(entry.time, entry.event)}{self._by(entry.by)}, {grid}"
+                outcome = self._outcome(entry.time, entry.event)
+                return f"survival curves of {outcome}{self._by(entry.by)}, {grid}{self._rows(entry)}"
             case ModelEntry():
                 return self._regression(entry.regression)
             case SiteEffectsEntry():
@@ -190,6 +199,9 @@ class _EntryWords(PlainWords):
 
     def _term(self, term: PlanTerm) -> str:
         return " with ".join(map(self._list, term.variables))
+
+    def _rows(self, entry: BaselineEntry | CurvesEntry) -> str:
+        return ", with each person's first row" if entry.rows == "first" else ""
 
     def _by(self, variable: PlanVariable | None) -> str:
         return f", by {self._list(variable)}" if variable else ""

@@ -39,7 +39,7 @@ FAULTS = {
     "does not declare the column 'y'": with_regression(offset=variable("y")),
     "does not declare the column 'z'": with_regression(cluster="z"),
     "declares a column twice": {"columns": COLUMNS * 2},
-    "contradictory": {"columns": (DeclaredColumn(name="x", type="category"),)},
+    "contradictory": {"columns": (DeclaredColumn(name="x", type="number", categories=("a",)),)},
     "invalid name": {"entries": (FlowEntry(name="../flow"),)},
     "differ only in case": {"entries": (FlowEntry(name="a"), FlowEntry(name="A"))},
     "its formula lacks": {"entries": (SiteEffectsEntry(name="m", regression=MEAN, term=0),)},

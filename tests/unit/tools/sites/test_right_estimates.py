@@ -191,6 +191,18 @@ def test_a_site_without_the_ids_of_the_others_stops_a_fit_until_a_line_settles_t
     assert "drug" in estimates(fit()).index
 
 
+def test_an_additive_model_leaves_out_a_class_that_the_summary_hides():
+    rows = visits(0).drop(columns="patient_id").assign(kind=["a", "b"] * 295 + ["rare"] * 10)
+    agreed([rows], "kind")
+    assert "rare" not in Path("schema.json").read_text()
+    assert fit("additive").recording.view.fit_result.classes == ("a", "b")
+
+    rows.assign(kind=["a", "b", "new"] * 200).to_csv("site0.csv", index=False)
+    with pytest.raises(fedbus.FedbusError, match="has the class 'new'") as refused:
+        fit("additive")
+    assert 'add it to "classes"' in refused.value.hint
+
+
 def test_persons_who_are_only_suspected_stop_a_linear_model():
     rows = visits(0).assign(weight=lambda rows: 50.5 + rows.patient_id % 1000)
     agreed([rows.assign(patient_id=rows.patient_id * 7 % 41).rename(columns={"patient_id": "Akte"})], "y")

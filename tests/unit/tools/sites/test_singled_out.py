@@ -272,6 +272,7 @@ def visits(persons=60, seed=1):
     )
 
 
+ALL_ROWS = 'rows = "all"'
 GIVEN = 'family = "binomial"\ncoefficients = { "(Intercept)" = -1, load = 0.001 }'
 
 
@@ -328,7 +329,8 @@ def test_the_usual_value_may_be_that_of_one_person(site):
 def test_a_criterion_may_remove_a_few_rows_of_many_persons(site):
     rows = visits()
     rows.loc[rows.age == 97, "days"] = 1
-    assert not PlannedSite(site(rows), 'where = "days > 20"\n' + table("load", more='by = "arm"')).remarks
+    plan = 'where = "days > 20"\n' + table("load", more=f'by = "arm"\n{ALL_ROWS}')
+    assert not PlannedSite(site(rows), plan).remarks
 
 
 def test_the_record_of_earlier_sets_counts_persons(site):
@@ -336,11 +338,11 @@ def test_the_record_of_earlier_sets_counts_persons(site):
     for rows in (visits(), visits()[::-1], visits().query("age >= 52")):
         older = table("load", more='where = "age > 77 & age < 100"')
         assert "only 3 persons apart" in screen_of(PlannedSite(site(rows), older))
-    assert not PlannedSite(site(visits()), table("load", more='where = "age >= 85"')).remarks
+    assert not PlannedSite(site(visits()), table("load", more=f'where = "age >= 85"\n{ALL_ROWS}')).remarks
 
 
 def test_a_shared_minimum_counts_the_persons_of_the_total(tmp_path):
-    plan = table("load") + '[models.m]\nformula = "load ~ days"\nfamily = "gaussian"'
+    plan = table("load", more=ALL_ROWS) + '[models.m]\nformula = "load ~ days"\nfamily = "gaussian"'
     with pytest.raises(fedbus.RunFailedError, match="too few persons"):
         rehearsed(tmp_path, plan, [visits(3, seed) for seed in range(3)])
     run = rehearsed(tmp_path, plan, [visits(8, seed) for seed in range(3)])

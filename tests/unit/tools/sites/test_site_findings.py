@@ -89,23 +89,25 @@ def test_each_column_with_a_code_is_named_until_the_schema_declares_it() -> None
 
 
 @pytest.mark.parametrize("name", ["patient_num", "PatNo", "USUBJID", "id", "id_paciente", "Study Participant Number"])
-def test_the_number_of_a_patient_is_no_input_and_shows_repeated_rows(name: str) -> None:
+def test_the_number_of_a_patient_is_no_input_and_needs_no_advice(name: str) -> None:
     rows = patients().assign(**{name: 1_000 + np.arange(200) // 4})
     agree(lyon := site("lyon", rows))
     assert json.loads(summary_of(lyon))["columns"][-1] == {"name": name, "type": "id"}
-    assert columns_with(REPEATED_PERSONS, rows) == [""]
-    assert columns_with(REPEATED_PERSONS, rows[2:9]) == [""]
-    assert columns_with(REPEATED_PERSONS, rows, without=(name,)) == [""]
+    for table, without in (rows, ()), (rows[2:9], ()), (rows, (name,)):
+        with opened_data(site("bern", table, without=without)) as (source, _):
+            assert source.persons.column == name
+        assert columns_with(REPEATED_PERSONS, table, without=without) == []
     assert columns_with(REPEATED_PERSONS, rows[::4]) == []
 
 
-def test_an_input_with_an_unknown_name_is_named_if_its_rows_are_alike() -> None:
+def test_a_column_with_an_unknown_name_has_the_persons_if_its_rows_are_alike() -> None:
     persons = patients(count=60).assign(dossier=np.random.default_rng(0).permutation(60))
     rows = persons.loc[persons.index.repeat(4)].assign(visit=[1, 2, 3, 4] * 60)
-    agree(site("lyon", rows))
-    assert columns_with(REPEATED_PERSONS, rows) == [""]
-    agree(site("lyon", rows, allowed=("dossier",)))
-    assert columns_with(REPEATED_PERSONS, rows, allowed=("dossier",)) == ["dossier"]
+    for allowed in (), ("dossier",):
+        agree(lyon := site("lyon", rows, allowed=allowed))
+        with opened_data(lyon) as (source, _):
+            assert source.persons.column == "dossier"
+        assert columns_with(REPEATED_PERSONS, rows, allowed=allowed) == []
 
 
 def test_wards_and_kinds_of_patients_are_no_persons() -> None:
