@@ -1,4 +1,4 @@
-"""Compare a column of new numbers with those of the training, to find other units, other codes and absurd values.
+"""Compare a column of new cells with those of the training, to find other units, other codes and absurd values.
 
 The schema is all that remains of the training rows. Its `accept` settles a column, as it does for a fit.
 """
@@ -15,11 +15,15 @@ from fedbus.data.preparing.table_vectors import is_far_outside
 from fedbus.data.sites.region_columns import has_region_name
 from fedbus.data.sites.units import has_other_scale
 from fedbus.data.tables.missing_codes import clear_codes_among, code_text, is_usual_code
-from fedbus.data.tables.schema import SPREAD, NumberColumn
+from fedbus.data.tables.schema import MAX_CATEGORIES, SPREAD, CategoryColumn, NumberColumn
+from fedbus.data.tables.single_cells import ReadColumn
+from fedbus.data.wording import some_of
 
 Numbers = NDArray[np.float64]
 _ABSURD_RANGES = 20
 """Distance from the schema's range, in its widths, that even a long tail seldom reaches."""
+_FEWEST_WORDS = 20
+"""Fewer filled cells may all have new categories, and lack the known ones, by chance."""
 
 
 def new_codes(column: NumberColumn, numbers: Numbers) -> tuple[float, ...]:
@@ -67,6 +71,26 @@ def other_recording(column: NumberColumn, numbers: Numbers, scale: tuple[float, 
     )
 
 
+def other_words(column: CategoryColumn, read: ReadColumn) -> str:
+    """Say how a column clearly has other words for the categories of the training, or return an empty text.
+
+    Evidence: most cells have new words, and these are about as many as the categories that no cell has.
+    Limits: it misses a single renamed category. It is wrong if all categories are really new, as a year's batches are.
+    """
+    # A schema lists only the most frequent of many words.
+    if not _may_be_recoded(column) or len(column.categories) >= MAX_CATEGORIES or read.words is None:
+        return ""
+    is_new = read.values == len(column.categories)
+    if read.fitting < _FEWEST_WORDS or 2 * is_new.sum() <= read.fitting:
+        return ""
+    _, first_rows = np.unique(read.words[is_new], return_index=True)
+    new = sorted(read.each_text(np.flatnonzero(is_new)[first_rows]))
+    absent = [word for index, word in enumerate(column.categories) if index not in read.values]
+    if min(len(new), len(absent)) < 2 or 2 * len(new) <= len(absent):
+        return ""
+    return f"{column.name} has {some_of(new)} here, and {some_of(absent)} in the training, so it has other codes"
+
+
 def are_absurd(column: NumberColumn, numbers: Numbers) -> NDArray[np.bool]:
     """Return which numbers lie so far from all training rows that an answer would be arbitrary."""
     if not _is_compared(column):
@@ -77,8 +101,12 @@ def are_absurd(column: NumberColumn, numbers: Numbers) -> NDArray[np.bool]:
 def _is_compared(column: NumberColumn) -> bool:
     # A schema of sites has this width if their summaries hide the column's scale.
     has_unknown_scale = column.is_around_mean and column.high - column.low == 2 * SPREAD
+    return _may_be_recoded(column) and not has_unknown_scale
+
+
+def _may_be_recoded(column: NumberColumn | CategoryColumn) -> bool:
     # A new hospital has a new code.
-    return not ("differences" in column.accept or has_unknown_scale or has_region_name(column.name))
+    return not ("differences" in column.accept or has_region_name(column.name))
 
 
 def _lower_of_two_codes(column: NumberColumn) -> int | None:

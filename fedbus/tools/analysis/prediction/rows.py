@@ -17,12 +17,13 @@ from fedbus.data.preparing.table_vectors import Encoded, encode
 from fedbus.data.tables.encode import fillings_of, positions_of
 from fedbus.data.tables.imputed_values import with_gaps
 from fedbus.data.tables.notation import Notation, find_notation
-from fedbus.data.tables.schema import NumberColumn, Scaling, SchemaFile, TableSchema
+from fedbus.data.tables.schema import CategoryColumn, NumberColumn, Scaling, SchemaFile, TableSchema
+from fedbus.data.tables.single_cells import read_column
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import Note, some_of
 from fedbus.tools.analysis.prediction.examples import Example, NewExamples, PredictionError, table_rows
 from fedbus.tools.analysis.prediction.model_files import EXPORT_AGAIN, beside
-from fedbus.tools.analysis.prediction.new_values import Numbers, are_absurd, new_codes, other_recording
+from fedbus.tools.analysis.prediction.new_values import Numbers, are_absurd, new_codes, other_recording, other_words
 
 _LIKE_TRAINING = "correct the table, so that it has the columns of the training data, and cells like theirs"
 _IF_RIGHT = f'if it is right, add "accept": ["differences"] to the column in {SCHEMA_NAME} of the exported model'
@@ -35,18 +36,22 @@ def new_rows(source: Path, graph: Path, note: Note, *, keeps_missing: bool) -> N
         raise PredictionError(f"the model takes the rows of a table, but {source} is a folder", hint="name the table")
     try:
         table = read_table(source).naming(column.name for column in schema.columns)
-        values, is_usable = _values_of(table, schema, note)
+        names = [column.name for column in schema.columns if column.name in table.columns]
+        notation = find_notation(table, names, usual=Notation(schema.decimal, schema.day_first))
+        values, is_usable = _values_of(table, schema, notation, note)
     except (PreparationError, TableError) as error:
         # The readers advise options of `fedbus data prepare`.
         if "--" in error.hint:
             error.hint = "save the table as UTF-8" if "--encoding" in error.hint else _LIKE_TRAINING
         raise
-    _refuse_other_recordings(source, schema, scaling, values[is_usable])
+    findings = [*_other_numbers(schema, scaling, values[is_usable]), *_other_categories(table, schema, notation)]
+    if any(findings):
+        raise PredictionError(f"{source}: {'; '.join(filter(None, findings))}", hint=f"convert it; {_IF_RIGHT}")
     problems = _absurd_values(schema, values)
     problems[~is_usable] = "it has no number and no known word"
     if not keeps_missing:
         values = np.where(np.isnan(values), fillings_of(schema), values)
-    names = schema.value_names
+    value_names = schema.value_names
 
     def example_of(number: int, row: NDArray[np.float32], problem: str) -> Example:
         if problem:
@@ -55,7 +60,7 @@ def new_rows(source: Path, graph: Path, note: Note, *, keeps_missing: bool) -> N
         if not is_missing.any():
             return Example(str(number), row)
         # An exact regression has no answer for such a row.
-        return Example(str(number), row, f"no value in the column {names[is_missing.argmax()]}")
+        return Example(str(number), row, f"no value in the column {value_names[is_missing.argmax()]}")
 
     numbers = table.row_numbers.tolist()
     return table_rows(numbers, map(example_of, numbers, values, problems))
@@ -69,10 +74,10 @@ def _schema_in(path: Path) -> tuple[TableSchema, Scaling | None]:
     return with_gaps(file.table, file.scaling), file.scaling
 
 
-def _values_of(table: Table, schema: TableSchema, note: Note) -> tuple[NDArray[np.float32], NDArray[np.bool]]:
+def _values_of(
+    table: Table, schema: TableSchema, notation: Notation, note: Note
+) -> tuple[NDArray[np.float32], NDArray[np.bool]]:
     """Return the rows as float32 [n, values], with NaN for missing numbers, and which of them deserve an answer."""
-    names = [column.name for column in schema.columns if column.name in table.columns]
-    notation = find_notation(table, names, usual=Notation(schema.decimal, schema.day_first))
     encoded = encode(table, schema.columns, notation, known=False)
     if codes := _new_codes(schema, encoded):
         columns = [*schema.columns]
@@ -106,17 +111,16 @@ def _new_codes(schema: TableSchema, encoded: Encoded) -> dict[str, tuple[float, 
     return codes
 
 
-def _refuse_other_recordings(
-    source: Path, schema: TableSchema, scaling: Scaling | None, values: NDArray[np.float32]
-) -> None:
-    """Raise PredictionError if a column has other units or codes than in the training."""
-    findings = []
+def _other_numbers(schema: TableSchema, scaling: Scaling | None, values: NDArray[np.float32]) -> Iterator[str]:
     for column, position, numbers in _number_columns(schema, values):
         scale = (scaling.mean[position], scaling.deviation[position]) if scaling else None
-        if finding := other_recording(column, numbers[~np.isnan(numbers)], scale):
-            findings.append(finding)
-    if findings:
-        raise PredictionError(f"{source}: {'; '.join(findings)}", hint=f"convert it; {_IF_RIGHT}")
+        yield other_recording(column, numbers[~np.isnan(numbers)], scale)
+
+
+def _other_categories(table: Table, schema: TableSchema, notation: Notation) -> Iterator[str]:
+    for column in schema.columns:
+        if isinstance(column, CategoryColumn):
+            yield other_words(column, read_column(column, table, notation))
 
 
 def _absurd_values(schema: TableSchema, values: NDArray[np.float32]) -> NDArray[np.object_]:

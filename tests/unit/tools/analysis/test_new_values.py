@@ -1,4 +1,4 @@
-"""`fedbus model predict` gives no answer to numbers in other units or codes, and leaves honest rows alone."""
+"""`fedbus model predict` gives no answer to columns in other units or codes, and leaves honest rows alone."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedbus.data.tables.schema import SPREAD, ClassLabel, NumberColumn, SchemaFile
+from fedbus.data.tables.schema import SPREAD, CategoryColumn, ClassLabel, NumberColumn, SchemaFile
 from fedbus.tools.analysis.prediction.examples import Example, PredictionError
 from fedbus.tools.analysis.prediction.rows import new_rows
 
@@ -84,3 +84,35 @@ def test_a_single_row_in_another_unit_gets_no_answer(model: Model) -> None:
     (example,) = model.read(patients(1)[:1].assign(creatinine=91.5))
     assert example.inputs is None
     assert "creatinine" in example.problem
+
+
+def read_words(folder: Path, trained: str, new: list[str], name: str = "kind", accept: tuple = ()) -> list[Example]:
+    column = CategoryColumn(name=name, categories=tuple(trained.split()), accept=accept)
+    columns = (NumberColumn(name="age", low=20, high=90), column)
+    schema = SchemaFile(version=1, columns=columns, label=ClassLabel(name="died", classes=("0", "1")))
+    (folder / "schema.json").write_bytes(schema.to_json())
+    pd.DataFrame({"age": 50, name: new}).to_csv(folder / "new.csv", index=False)
+    return list(new_rows(folder / "new.csv", folder / "inference.onnx", print, keeps_missing=True).examples)
+
+
+@pytest.mark.parametrize(("trained", "new"), [("F M", "Female Male"), ("F M", "0 1"), ("low mid high", "1 2 high")])
+def test_other_words_for_the_categories_are_refused_until_accepted(tmp_path: Path, trained: str, new: str) -> None:
+    words = new.split() * 15
+    with pytest.raises(PredictionError, match=r"kind has .* other codes"):
+        read_words(tmp_path, trained, words)
+    assert len(read_words(tmp_path, trained, words, accept=("differences",))) == len(words)
+
+
+@pytest.mark.parametrize(
+    ("name", "trained", "words"),
+    [
+        ("sex", "F M", ["Female", "Male"] * 4),
+        ("sex", "F M", ["f", "m"] * 20),
+        ("drug", "a b", ["c"] * 40),
+        ("drug", "a b", [*"abcdcd"] * 10),
+        ("month", "jan feb mar apr may jun", ["jul", "aug"] * 20),
+        ("clinic", "graz oslo", ["lyon", "bern"] * 20),
+    ],
+)
+def test_new_categories_and_few_rows_get_their_answers(tmp_path: Path, name: str, trained: str, words: list) -> None:
+    assert [example.problem for example in read_words(tmp_path, trained, words, name)] == [""] * len(words)
