@@ -7,9 +7,6 @@ import subprocess
 import pytest
 
 import fedbus
-from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.summaries import summary_of
 from tests.commands.conftest import Shell, command_environment
 from tests.commands.conftest import shell as shell
 from tests.conftest import BuiltOnce
@@ -21,7 +18,7 @@ SITES = ("bern", "lyon", "oslo")
 TABLES = [
     exposed_rows(counts, seed) for seed, counts in enumerate([(20, 30, 40, 90), (7, 2, 20, 60), (20, 20, 20, 60)])
 ]
-RECORD = """
+IMPORTS = """
 import fedbus
 from pathlib import Path
 from fedbus.agents.tools.sites.common_schema import merged_schema
@@ -29,6 +26,8 @@ from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.summaries import summary_of
 
 sites = {file.stem: file for file in Path().glob("*.csv")}
+"""
+RECORD = """
 summaries = {name: summary_of(SiteSetup(file)) for name, file in sites.items()}
 Path("old.json").write_bytes(merged_schema(summaries, "ill")[0])
 for model in ("linear", "additive"):
@@ -36,10 +35,8 @@ for model in ("linear", "additive"):
     run.record(f"{model}.jsonl")
 """
 RECORD_SHARED = """
-import fedbus
-from pathlib import Path
-
-sites = {file.stem: file for file in Path().glob("*.csv")}
+summaries = {"bern": summary_of(SiteSetup(Path("varied", "bern.csv")))}
+Path("cost.json").write_bytes(merged_schema(summaries, "cost")[0])
 run = fedbus.simulate(sites=sites, like="cost.json", model="linear", masked=True, share_min_count=10, updates=True)
 run.record("shared.jsonl")
 """
@@ -58,7 +55,7 @@ def write_tables(shell: Shell) -> None:
 def test_released_fits_replay_to_their_old_bits_and_their_schema_still_works(shell: Shell, old: Version) -> None:
     write_tables(shell)
     environment = command_environment() | old.environment
-    subprocess.run([old.python, "-c", RECORD], cwd=shell.folder, env=environment, check=True)
+    subprocess.run([old.python, "-c", IMPORTS + RECORD], cwd=shell.folder, env=environment, check=True)
     linear, additive = (fedbus.load_recording(shell.folder / f"{name}.jsonl") for name in ("linear", "additive"))
 
     assert linear.replay().differences == additive.replay().differences == []
@@ -74,13 +71,13 @@ def test_a_released_fit_that_today_s_rules_would_stop_still_replays(shell: Shell
     old = released("c3590a83f", built_once)
     sites = {name: shell.folder / f"{name}.csv" for name in SITES}
     rows = cohort(0, "cost")
-    rows.to_csv(sites["bern"], index=False)
+    (shell.folder / "varied").mkdir()
+    rows.to_csv(shell.folder / "varied" / "bern.csv", index=False)
     schema = shell.folder / "cost.json"
-    schema.write_bytes(merged_schema({"bern": summary_of(SiteSetup(sites["bern"]))}, "cost")[0])
     for file in sites.values():
         rows.assign(cost=rows.cost.where(rows.index == 1, 1000)).to_csv(file, index=False)
     environment = command_environment() | old.environment
-    subprocess.run([old.python, "-c", RECORD_SHARED], cwd=shell.folder, env=environment, check=True)
+    subprocess.run([old.python, "-c", IMPORTS + RECORD_SHARED], cwd=shell.folder, env=environment, check=True)
 
     assert fedbus.load_recording(shell.folder / "shared.jsonl").replay().differences == []
     with pytest.raises(fedbus.FedbusError, match="'cost' differs from its usual value"):
