@@ -34,6 +34,16 @@ test('a fault takes the place of the outlook', () => {
   expect(situation(1, NO_GATEWAY)).toMatchObject({ tone: 'failed', title: 'The gateway does not answer', text: '' });
 });
 
+test('a completed run is poor if its base model is the best', () => {
+  const ended = (accuracy: number): Situation => {
+    const view: RunView = { ...running(), status: 'completed', finished_at: START, base: score(0.7) };
+    view.rounds.set(1, { ...newRoundView(1), score: score(accuracy) });
+    return situationOf(view, { devices: 0, now: Date.parse(START), sites: new Map(), obstacles: [] });
+  };
+  expect(ended(0.8).tone).toBe('done');
+  expect(ended(0.6)).toMatchObject({ tone: 'poor', title: expect.stringContaining('no round is better') });
+});
+
 test('a round that only a half prefers is called chosen, and the newest model leads', () => {
   const scored = (selection: number, report: number) => ({
     score: score((selection + report) / 2),

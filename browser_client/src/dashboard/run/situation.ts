@@ -1,4 +1,6 @@
 /** Decides what the top of a run's page says about the run's situation. status.tsx draws it. */
+import { bestRound, isOutdone, scoredRounds } from '../../runs/best';
+import { hasBestRound } from '../../runs/contents';
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
 import { absentHelpers } from '../../runs/privacy';
@@ -45,7 +47,7 @@ const SILENT_MS = 120_000;
 
 /** Return how the run has ended, or its first obstacle, or else what comes next. See `shortfallOf` for `shortfall`. */
 export function situationOf(view: RunView, presence: Presence, shortfall = ''): Situation {
-  if (view.finished_at !== null) return ending(view, shortfall);
+  if (view.finished_at !== null) return ending(view, shortfall || shortfallOfTraining(view));
   const title = capital(statusText(view, currentRound(view)));
   // The first round has a button instead of a command.
   const obstacles = presence.obstacles.filter(({ kind }) => kind !== 'start');
@@ -168,6 +170,13 @@ function outlook(view: RunView, { now, sites }: Presence): string {
   const left = isPredictable ? timeLeft(view, now).run : null;
   if (left === null) return `${started}.`;
   return `${started}, and has ${view.has_stop_rule ? 'at most ' : ''}${about(left)} to go.`;
+}
+
+/** Say that training has not helped, if the base model is the best both for the choice and on all test examples. */
+function shortfallOfTraining(view: RunView): string {
+  if (!hasBestRound(view.has) || !scoredRounds(view).some(({ round }) => round > 0)) return '';
+  const best = bestRound(view);
+  return best?.round === 0 && !isOutdone(view, best) ? 'no round is better than the base model' : '';
 }
 
 function ending(view: RunView, shortfall: string): Situation {
