@@ -72,7 +72,7 @@ async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) 
         assert await problems_of(page) == []
         await label.select_option("outcome")
         await expect(page.locator("#labels")).to_contain_text("well")
-        warning = page.locator("#own-data .banner", has_text="--without ward")
+        warning = page.locator("#own-data .banner", has_text="untick ward")
         await warning.get_by_role("button", name="Apply").click()
         await expect(page.locator("#columns tr", has_text="ward")).to_contain_text("left out")
         await expect(warning).to_have_count(0)

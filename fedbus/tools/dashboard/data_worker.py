@@ -38,6 +38,7 @@ from fedbus.tools.dashboard.data_jobs import (
     JobRequest,
     JobStatus,
 )
+from fedbus.tools.dashboard.form_advice import for_checkboxes
 from fedbus.tools.dashboard.photo_choices import (
     CLASSES_OPTION,
     MODEL_OPTION,
@@ -49,7 +50,7 @@ from fedbus.tools.dashboard.photo_choices import (
 )
 from fedbus.tools.dashboard.upload_listener import UploadListener
 from fedbus.tools.dashboard.worker_process import problem_of, serve, without_folder
-from fedbus.tools.run_control.data_summary import SHOWN_COLUMNS, SMALL_MODEL, summarise
+from fedbus.tools.run_control.data_summary import SHOWN_COLUMNS, SMALL_MODEL, DataSummary, summarise
 from fedbus.tools.run_control.default_model import ensure_artifacts
 from fedbus.tools.starting.raw_sources import photo_classes, prepare_raw
 
@@ -101,6 +102,8 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     notes = [without_folder(note, request) for note in prepared.notes]
     notes += [f"{name} in the archive is a link, which was left out" for name in left_out]
     summary = summarise(request.name, users, held_out, notes).model_copy(update={"photos": photos})
+    if summary.columns:
+        summary = _with_advice_for_form(summary)
     # A table of texts or images has no schema of columns in its manifest, so the names come from the file.
     if users.manifest.table is None and source.is_file() and has_table(source):
         summary = summary.model_copy(update={"source_columns": _column_names(source, options)})
@@ -116,6 +119,11 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     elif not (request.folder / UNLABELLED_FILE).exists():
         # If the photos still need labels, ``label_upload.py`` sends this status instead.
         report(JobStatus(is_prepared=True))
+
+
+def _with_advice_for_form(summary: DataSummary) -> DataSummary:
+    findings = (finding.model_copy(update={"advice": for_checkboxes(finding.advice)}) for finding in summary.findings)
+    return summary.model_copy(update={"notes": tuple(map(for_checkboxes, summary.notes)), "findings": tuple(findings)})
 
 
 def _column_names(source: Path, options: SourceOptions) -> tuple[str, ...]:
