@@ -24,6 +24,10 @@ _TIMES_CHANCE = 3
 """Equal rows are copies if they are this many times as frequent as independent columns would make them."""
 _UNLIKELY = 0.05
 """Equal rows are surely copies if chance would give fewer than this many of them."""
+FEWEST_MISMATCHES = 10
+"""Labels can agree beyond chance only if chance would make at least so many pairs differ."""
+_RARE_CHANGES = 0.2
+"""Groups keep their label if it differs within them at most this many times as often as by chance."""
 
 
 class Related(NamedTuple):
@@ -108,6 +112,15 @@ def in_groups_of(groups: Groups, members: Sequence[int] | NDArray[Any] | slice) 
     is_marked = np.zeros(len(groups), bool)
     is_marked[groups[members]] = True
     return is_marked[groups]
+
+
+def keep_their_label(groups: Groups, labels: NDArray[Any]) -> bool:
+    """Return whether the groups differ in their labels, and nearly each has only one."""
+    is_later = groups != np.arange(len(groups))
+    own = labels[is_later]
+    of_first = labels[groups[is_later]]
+    by_chance = np.count_nonzero(own != np.random.default_rng(0).permutation(of_first))
+    return bool(by_chance >= FEWEST_MISMATCHES and np.count_nonzero(own != of_first) <= _RARE_CHANGES * by_chance)
 
 
 def _joined(first: Groups, second: Groups) -> Groups:

@@ -17,6 +17,7 @@ import numpy as np
 
 from fedbus.data.checks.advice import finding
 from fedbus.data.checks.survey import MIN_PAIRS, Column, Numbers, Survey, typical_distance
+from fedbus.data.example_groups import groups_of_numbers, keep_their_label
 from fedbus.data.findings import Finding
 from fedbus.data.splits import MIN_USERS
 from fedbus.data.tables.spellings import words_of
@@ -145,7 +146,7 @@ def find_shared_persons(survey: Survey, column: Column) -> Iterator[Finding]:
     Limits: it relies on the guess of `person_column`, and cannot know whether the model is meant for new persons.
     """
     # Both options hold out some examples of known persons on purpose: a share of each user's, or the newest ones.
-    if survey.options.split == "within-users" or survey.options.latest:
+    if survey.options.split == "within-users" or (survey.options.latest and not _has_one_label_each(survey, column)):
         return
     held_out = column.values[survey.is_held_out]
     training = column.values[~survey.is_held_out]
@@ -159,6 +160,12 @@ def find_shared_persons(survey: Survey, column: Column) -> Iterator[Finding]:
         evidence += f", and it explains {explained:.0%} of {survey.label}"
     advice = "if the model is for new persons or things, hold out whole ones with"
     yield finding("persons", evidence, advice, "--user", column.name, *survey.new_split)
+
+
+def _has_one_label_each(survey: Survey, column: Column) -> bool:
+    """Return whether the values of a column keep their label, so that there is nothing to forecast for them."""
+    is_filled = np.isfinite(column.values)
+    return keep_their_label(groups_of_numbers(column.values[is_filled]), survey.labels[is_filled])
 
 
 def person_column(survey: Survey) -> Column | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -19,7 +18,7 @@ from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.series import series_of
 from fedbus.data.tables.spellings import words_of
 from fedbus.data.tables.table import Cells, Table
-from fedbus.data.tables.useless_columns import may_be_time
+from fedbus.data.tables.useless_columns import has_time_name, may_be_time
 
 Numbers = NDArray[np.float64]
 Indices = NDArray[np.int64]
@@ -51,9 +50,6 @@ _PROBES = 200
 
 _SECOND_SOURCE = 1 << 40
 """Added to the rows of a second source, so that they come after all rows of the first."""
-_TIME_NAME = re.compile(
-    r"\b(t|ts|time|timestamp|date|datetime|year|yr|quarter|datum|jahr|month|week|day|hour|period|step)\b"
-)
 
 
 def numbered(items: Sequence[Any]) -> tuple[Indices, list[Any]]:
@@ -182,7 +178,7 @@ class Column:
     @cached_property
     def is_time(self) -> bool:
         """Whether its values or its name suggest times."""
-        return self.is_date or bool(_TIME_NAME.search(words_of(self.name)))
+        return self.is_date or has_time_name(self.name)
 
 
 class Survey:

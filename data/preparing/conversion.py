@@ -11,6 +11,7 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples, with_classes
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.earlier import EarlierDataset
+from fedbus.data.preparing.latest_examples import without_known_persons
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.related import related_examples, users_to_hold_out
 from fedbus.data.preparing.table_rows import vectors_like, vectors_of
@@ -141,4 +142,5 @@ def _split(examples: Examples, splitter: Splitter, options: SourceOptions) -> li
         users = users_to_hold_out(users, examples.origin, options, splitter.find_persons)
     columns = examples.table.columns if examples.table else ()
     find_related = partial(related_examples, examples.values, columns, examples.origin, options, splitter.find_persons)
-    return examples.divided(splitter.indices(users, labels, examples.origin, find_related))
+    parts = splitter.indices(users, labels, examples.origin, find_related)
+    return examples.divided(without_known_persons(parts, users, labels, examples.origin, options, splitter))

@@ -102,7 +102,7 @@ class SourceOptions:
     )
     latest: str | None = _option(
         f"Column with dates or times, of which a fraction holds out the latest. '{ROW}' holds out the last examples of "
-        "each user, or of each class if the source is sorted by class.",
+        "each user, or of each class if the source is sorted by class. Known persons need --split within-users.",
         metavar="COLUMN",
     )
     classes_from: int | str | None = _option(

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import (
+    FEWEST_MISMATCHES,
     Groups,
     Related,
     copies_among,
@@ -35,8 +36,6 @@ from fedbus.data.wording import Note, number_of
 
 _SAME_LABEL = 0.9
 """Share of the rows that differ only in their dates which must have the same label, for them to be copies."""
-_FEWEST_MISMATCHES = 10
-"""Labels can agree beyond chance only if chance would make at least so many pairs differ."""
 
 
 def related_examples(
@@ -62,8 +61,8 @@ def users_to_hold_out(
     """
     if options.split or origin is None or not any(users):
         return users
-    found = _find([origin], options, find_persons)
-    labels = _labels_of(origin) if found else None
+    found = persons_in([origin], options, find_persons)
+    labels = label_keys(origin) if found else None
     if found is None or labels is None:
         return users
     persons = found[0]
@@ -76,7 +75,7 @@ def users_to_hold_out(
     there = labels[order[1:][is_pair]]
     mismatches = np.count_nonzero(here != there)
     by_chance = np.count_nonzero(here != np.random.default_rng(0).permutation(there))
-    are_same_persons = by_chance >= _FEWEST_MISMATCHES and 2 * mismatches < by_chance
+    are_same_persons = by_chance >= FEWEST_MISMATCHES and 2 * mismatches < by_chance
     return [None] * len(users) if are_same_persons else users
 
 
@@ -90,7 +89,7 @@ def related_images(
 
 def column_of_persons(origin: Origin, options: SourceOptions, find_persons: FindPersons) -> str | None:
     """Return the column whose persons a split keeps whole, if there is one."""
-    found = _find([origin], options, find_persons)
+    found = persons_in([origin], options, find_persons)
     return found[1] if found else None
 
 
@@ -98,8 +97,8 @@ def with_person_numbers(examples: Examples, options: SourceOptions, find_persons
     """Return the rows of a table with a number for each entry's person, by which a linear model clusters its errors."""
     origin = examples.origin
     # Persons recur however the test set was chosen.
-    options = replace(options, split=None, latest=None)
-    found = _find([origin], options, find_persons) if origin and examples.table else None
+    options = replace(options, split=None)
+    found = persons_in([origin], options, find_persons) if origin and examples.table else None
     if found is None:
         return examples
     users = users_to_hold_out([entry.user for entry in examples.entries], origin, options, find_persons)
@@ -119,8 +118,8 @@ def without_related(
     columns = training.table.columns if training.table else ()
     related = Related(copies_of(np.concatenate([training.values, held_out.values]), columns, only_sure=True))
     trained = slice(len(training))
-    # The numbers of persons may begin again for each user.
-    if not any(entry.user for entry in training.entries):
+    # The numbers of persons may begin again for each user. The latest examples have lost the known ones already.
+    if not options.latest and not any(entry.user for entry in training.entries):
         related = _with_persons(related.copies, [training.origin, held_out.origin], options, find_persons)
     is_left_out = in_groups_of(related.copies, trained)[len(training) :]
     reason = "equal training examples"
@@ -159,7 +158,7 @@ def equal_cells(values: NDArray[Any], columns: Sequence[Column]) -> Iterator[Gro
 def _with_redated(copies: Groups, values: NDArray[Any], columns: Sequence[Column], origin: Origin) -> Groups:
     """Add the copies that differ only in their dates, as those of repeated exports do."""
     undated = [column for column in columns if not isinstance(column, DateColumn)]
-    labels = _labels_of(origin) if 0 < len(undated) < len(columns) else None
+    labels = label_keys(origin) if 0 < len(undated) < len(columns) else None
     if labels is None:
         return copies
     parts = [values[:, span] for column, span in positions_of(columns) if not isinstance(column, DateColumn)]
@@ -171,7 +170,7 @@ def _with_redated(copies: Groups, values: NDArray[Any], columns: Sequence[Column
     return np.where(sizes_of(redated) > 1, redated, copies)
 
 
-def _labels_of(origin: Origin) -> NDArray[Any] | None:
+def label_keys(origin: Origin) -> NDArray[Any] | None:
     """Return a number for each example's label, if one column has the labels."""
     if origin.label not in origin.contents.table.columns:
         return None
@@ -183,14 +182,16 @@ def _with_persons(
     copies: Groups, origins: Sequence[Origin | None], options: SourceOptions, find_persons: FindPersons
 ) -> Related:
     known = [origin for origin in origins if origin is not None]
-    found = _find(known, options, find_persons) if len(known) == len(origins) else None
+    found = persons_in(known, options, find_persons) if len(known) == len(origins) else None
     return Related(copies, *found) if found else Related(copies)
 
 
-def _find(origins: Sequence[Origin], options: SourceOptions, find_persons: FindPersons) -> tuple[Groups, str] | None:
+def persons_in(
+    origins: Sequence[Origin], options: SourceOptions, find_persons: FindPersons
+) -> tuple[Groups, str] | None:
     """Return the persons of the examples of all origins and their column, unless an option asks for known persons."""
     tables = [*map(_other_columns, origins)]
-    if options.split == "within-users" or options.latest or not tables[0].columns:
+    if options.split == "within-users" or not tables[0].columns:
         return None
     column = options.person_column
     persons = find_persons(tables) if column is None else EACH_ROW

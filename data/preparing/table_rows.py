@@ -19,6 +19,7 @@ from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names
 from fedbus.data.dataset import SkippedEntry
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
+from fedbus.data.preparing.latest_examples import without_known_persons
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.related import column_of_persons, related_examples, users_to_hold_out
 from fedbus.data.preparing.row_labels import labels_of, row_entries, users_of
@@ -51,7 +52,7 @@ from fedbus.data.tables.schema import (
 )
 from fedbus.data.tables.single_cells import Declared
 from fedbus.data.tables.table import Table
-from fedbus.data.tables.useless_columns import may_be_id
+from fedbus.data.tables.useless_columns import may_be_id, numbers_some_rows
 from fedbus.data.wording import OTHER_DATA, Note, number_of, quoted, some_of, summarised
 
 _STRAY_ROWS = 2
@@ -107,6 +108,9 @@ def vectors_of(
         is_regression = is_continuous(rows.content(label)) and _are_numbers(classes)
     unit = rows.content(label).unit if is_regression else ""
     _note_units({name: rows.content(name) for name in candidates}, details.append)
+    # All rows show the row numbers best, so this comes before those without a label are skipped.
+    first = next(iter(table.columns))
+    row_numbers = [name for name in candidates if numbers_some_rows(name, contents[name], is_first=name == first)]
     if is_regression:
         rows.read_targets(label, unit, bounds=True)
     else:
@@ -122,7 +126,7 @@ def vectors_of(
             Origin(rows.contents, np.arange(len(rows.table)), label), options, splitter.find_persons
         )
         input_names = [name for name in input_names if name != person] or input_names
-    columns, left_out = _input_columns(rows, input_names, label, values)
+    columns, left_out = _input_columns(rows, input_names, label, values, row_numbers)
     columns = tuple(_with_missing_codes(column, codes) for column in columns)
     columns = tuple(
         with_century(column, rows.contents, options.last_year, details.append) if column.type == "date" else column
@@ -137,7 +141,9 @@ def vectors_of(
     if splitter.share:
         users = users_to_hold_out(users, origin, options, splitter.find_persons)
     find_related = partial(related_examples, rows.values, columns, origin, options, splitter.find_persons)
-    parts = replace(splitter, note=details.append).indices(users, strata, rows.origin, find_related)
+    splitter = replace(splitter, note=details.append)
+    parts = splitter.indices(users, strata, rows.origin, find_related)
+    parts = without_known_persons(parts, users, strata, origin, options, splitter)
 
     # 5. Record all decisions in the schema.
     predicted: ClassLabel | ContinuousLabel
@@ -407,7 +413,9 @@ def _count_missing(column: Column, values: NDArray[np.float32]) -> int:
     return int(np.count_nonzero(is_missing))
 
 
-def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | None) -> Selection:
+def _input_columns(
+    rows: _Rows, names: Sequence[str], label: str, values: int | None, row_numbers: Sequence[str]
+) -> Selection:
     """Choose the columns of an example among `names`, and note doubtful ones. `values` is the input size of a model."""
     table = rows.table
     options = rows.options
@@ -415,7 +423,13 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
     candidates = chosen or [name for name in names if name not in (*options.without, *table.nameless)]
     contents = {name: with_marks_as_values(table, name, rows.content(name)) for name in candidates}
     selection = select_columns(
-        contents, names, chosen=chosen, without=options.without, nameless=table.nameless, values=values
+        contents,
+        names,
+        chosen=chosen,
+        without=options.without,
+        nameless=table.nameless,
+        row_numbers=row_numbers,
+        values=values,
     )
     if not selection.columns:
         reasons = some_of([f"{column.name}: {column.reason}" for column in selection.left_out])

@@ -22,26 +22,17 @@ from fedbus.data.tables.useless_columns import (
     ID,
     MANY_ROWS,
     PERSON_COLUMN,
+    SURE_SHARE,
     has_sentences,
+    is_counter,
     is_id,
     is_row_number,
     may_be_id,
 )
 
 _PERSONAL_NAME = re.compile(r"(?i)(first|last|sur|full|family|given)?[\W_]*name|e-?mail")
-_COUNTER_NAME = re.compile(
-    r"(?i:row[\W_]*(names?)?|index|idx|(.*[\W_])?(number|num|no|nr)\.?|.*#)|.*[a-z](Number|N[or])"
-)
-"""Names such as `rownames` and `PolicyNumber`. They mark an id only if its values hardly recur."""
 _NUMBERED_WORD = re.compile(r"[^\d\s]{0,20}(\d{1,15})")
 """A word that ends with a counter, such as `P0012`."""
-_MOSTLY_DISTINCT = 0.9
-"""Share of distinct values in a column of ids. The rest allows for a few rows that were entered twice."""
-_MANY_NEIGHBOURS = 20
-"""Pairs of neighbouring values, such as 7 and 8, that show a counter. Measurements with this many pairs would have
-about ten repeated values. Only one such column in 20,000 would have none, and be mistaken for a counter."""
-_SURE_SHARE = 0.75
-"""Share of neighbours that makes a short column an id. One in 500 columns of 20 ages has half, and no repeat."""
 ANY_WORD = Content("words", np.empty(0), Cells(["?"], np.zeros(1, np.int64)))
 """A dummy column of words, for judging a column by its name alone."""
 
@@ -89,7 +80,7 @@ def has_ids(name: str, content: Content) -> bool:
         return not is_free_text(name, content)
     if is_id(name, content) or may_be_id(name, content) or is_row_number(content):
         return True
-    return content.filled >= MANY_ROWS and is_counter(name, whole_numbers(content), _SURE_SHARE)
+    return content.filled >= MANY_ROWS and is_counter(name, whole_numbers(content), SURE_SHARE)
 
 
 def whole_numbers(content: Content) -> NDArray[np.float64]:
@@ -105,32 +96,6 @@ def whole_numbers(content: Content) -> NDArray[np.float64]:
             return np.empty(0)
         numbers.append(float(match[1]))
     return content.cells.spread(np.array(numbers))
-
-
-def is_counter(name: str, numbers: NDArray[np.float64], share: float = 0.5) -> bool:
-    """Return whether whole numbers were given out one after the other, even if many of their rows are elsewhere.
-
-    Measurements that lie close together also repeat: there is about one repeat for two pairs of neighbouring values.
-    A counter has neighbours and no repeats. Unlike equal steps, this still holds after rows are deleted.
-
-    Limits: it misses sparse ids under an unknown name, and is wrong about a measurement that was turned into ranks.
-    """
-    numbers = numbers[~np.isnan(numbers)]
-    if len(numbers) > MANY_ROWS and np.ptp(numbers) < len(numbers) / 2:
-        # So few different whole numbers repeat too often, and need not be sorted.
-        return False
-    steps = np.diff(np.sort(numbers))
-    repeats = np.count_nonzero(steps == 0)
-    if repeats == len(steps):
-        # All numbers are equal, or there are fewer than two.
-        return False
-    if _COUNTER_NAME.fullmatch(name):
-        return bool(repeats <= (1 - _MOSTLY_DISTINCT) * len(steps))
-    # Neighbours are values that differ by the smallest step. In a short column, this `share` of the steps is enough.
-    neighbours = np.count_nonzero(steps == steps[steps > 0].min())
-    is_dense = neighbours >= _MANY_NEIGHBOURS or neighbours > max(2, share * len(steps))
-    # A counter may have one repeat for every `_MANY_NEIGHBOURS` pairs, a tenth of what measurements would have.
-    return bool(is_dense and repeats <= neighbours / _MANY_NEIGHBOURS)
 
 
 def is_own_text(name: str, label: str, contents: Contents) -> bool:

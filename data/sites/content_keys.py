@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import ImageFileError
 from fedbus.data.images.image_sources import ImageSource
-from fedbus.data.sites.column_kinds import has_plain_ids, is_counter, whole_numbers
+from fedbus.data.sites.column_kinds import has_plain_ids, whole_numbers
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.days import any_days_in, days_of, is_compact_date, is_date
 from fedbus.data.tables.labelled_cells import compared_cells
@@ -28,6 +28,7 @@ from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, numbers_in, without_unit
 from fedbus.data.tables.spellings import category_key, folded
 from fedbus.data.tables.table import Cells, as_text
+from fedbus.data.tables.useless_columns import is_counter
 
 Keys = NDArray[np.uint64]
 

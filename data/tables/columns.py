@@ -6,7 +6,7 @@ Every other column gets a reason why it is left out, which the user sees. An emp
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -46,6 +46,7 @@ def select_columns(
     chosen: Sequence[str] = (),
     without: Sequence[str] = (),
     nameless: frozenset[str] = frozenset(),
+    row_numbers: Collection[str] = (),
     values: int | None = None,
 ) -> Selection:
     """Choose and describe the columns of an example.
@@ -56,6 +57,7 @@ def select_columns(
         chosen: names of the columns to take, in this order. Their content does not matter.
         without: names of columns to leave out.
         nameless: names of columns that have no name in the file. They are left out unless they are chosen.
+        row_numbers: names of columns that are known to number the rows, which `contents` may no longer show.
         values: the input width of an existing model, if any. Constants and ids are normally left out, but are kept if
             the example has exactly this width with them.
     """
@@ -72,7 +74,7 @@ def select_columns(
         # Arrays and series of numbers are never judged useless. An image needs all its pixels, even the constant ones
         # at its border.
         elif contents[name].numbers.ndim == 1 and (name not in in_series or contents[name].kind != "number"):
-            reasons[name] = why_useless(name, contents[name])
+            reasons[name] = why_useless(name, contents[name]) or (ROW_NUMBER if name in row_numbers else "")
     return _selection_of_width(contents, reasons, values)
 
 

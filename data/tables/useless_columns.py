@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.tables.content import Content
+from fedbus.data.tables.spellings import words_of
 from fedbus.data.tables.table import Cells
 
 MANY_ROWS = 20
@@ -33,6 +34,22 @@ _ID_NAME = re.compile(r"(?is:(?:.*[\W_])?(?:id|uuid|guid))|.*[a-z](?:Id|ID)")
 """Matches names such as id, patient_id and patientId, but not words such as "valid"."""
 _SERIAL_NAME = re.compile(
     r"(?i)(sample|case|record|serial|row|specimen|patient|subject)[\W_]*(code ?)?(number|no|nr)\W*"
+)
+_COUNTER_NAME = re.compile(
+    r"(?i:row[\W_]*(names?)?|index|idx|(.*[\W_])?(number|num|no|nr)\.?|.*#)|.*[a-z](Number|N[or])"
+)
+"""Names such as `rownames` and `PolicyNumber`. They mark an id only if its values hardly recur."""
+_MOSTLY_DISTINCT = 0.9
+"""Share of distinct values in a column of ids. The rest allows for a few rows that were entered twice."""
+_MANY_NEIGHBOURS = 20
+"""Pairs of neighbouring values, such as 7 and 8, that show a counter. Measurements with this many pairs would have
+about ten repeated values. Only one such column in 20,000 would have none, and be mistaken for a counter."""
+_FEW_NEIGHBOURS = 3
+"""Such pairs that are enough in a sorted first column. A table may also be sorted by a measurement."""
+SURE_SHARE = 0.75
+"""Share of neighbours that makes a short column an id. One in 500 columns of 20 ages has half, and no repeat."""
+_TIME_NAME = re.compile(
+    r"\b(t|ts|time|timestamp|date|datetime|year|yr|quarter|datum|jahr|month|week|day|hour|period|step)\b"
 )
 _FEW_WORDS = 5
 """Largest number of distinct words that are categories in any table, however short."""
@@ -102,6 +119,11 @@ def may_be_time(content: Content) -> bool:
     return any(low > _FIRST_UNIX_TIME * unit and high < _LAST_UNIX_TIME * unit for unit in (1, 1_000))
 
 
+def has_time_name(name: str) -> bool:
+    """Return whether a header such as `year` or `visit_day` suggests times."""
+    return bool(_TIME_NAME.search(words_of(name)))
+
+
 def _are_whole(content: Content) -> bool:
     """Return whether a column has a whole number in each row, and enough rows that this is no chance."""
     is_long = content.kind == "number" and content.numbers.ndim == 1 and content.filled >= MANY_ROWS
@@ -121,7 +143,7 @@ def is_row_number(content: Content) -> bool:
     """Return whether a column numbers the rows.
 
     Evidence: its whole numbers have equal steps when sorted, or restart where a test table was appended.
-    Limits: it misses row numbers after rows were deleted, and is wrong about a grid such as one row for each year.
+    Limits: it leaves filtered rows to `numbers_some_rows`, and is wrong about a grid such as one row for each year.
     """
     if not _are_whole(content):
         return False
@@ -133,6 +155,47 @@ def is_row_number(content: Content) -> bool:
         return False
     steps = np.diff(np.sort(numbers))
     return bool(steps.min() > _EQUAL_STEPS * steps.max() > 0)
+
+
+def numbers_some_rows(name: str, content: Content, *, is_first: bool) -> bool:
+    """Return whether a column has row numbers, also if rows were filtered out. `is_first` is about its place.
+
+    Evidence: it is a counter, or it is the first column, always rises, and does so by 1 several times.
+    Limits: it misses a sparse sample under an unknown name, and is wrong about ranks.
+    """
+    if not _are_whole(content) or may_be_time(content) or has_time_name(name):
+        return False
+    numbers = content.numbers.astype(np.float64)
+    if is_counter(name, numbers, SURE_SHARE):
+        return True
+    steps = np.diff(numbers)
+    return bool(is_first and (steps > 0).all() and np.count_nonzero(steps == 1) >= _FEW_NEIGHBOURS)
+
+
+def is_counter(name: str, numbers: NDArray[np.float64], share: float = 0.5) -> bool:
+    """Return whether whole numbers were given out one after the other, even if many of their rows are elsewhere.
+
+    Measurements that lie close together also repeat: there is about one repeat for two pairs of neighbouring values.
+    A counter has neighbours and no repeats. Unlike equal steps, this still holds after rows are deleted.
+
+    Limits: it misses sparse ids under an unknown name, and is wrong about a measurement that was turned into ranks.
+    """
+    numbers = numbers[~np.isnan(numbers)]
+    if len(numbers) > MANY_ROWS and np.ptp(numbers) < len(numbers) / 2:
+        # So few different whole numbers repeat too often, and need not be sorted.
+        return False
+    steps = np.diff(np.sort(numbers))
+    repeats = np.count_nonzero(steps == 0)
+    if repeats == len(steps):
+        # All numbers are equal, or there are fewer than two.
+        return False
+    if _COUNTER_NAME.fullmatch(name):
+        return bool(repeats <= (1 - _MOSTLY_DISTINCT) * len(steps))
+    # Neighbours are values that differ by the smallest step. In a short column, this `share` of the steps is enough.
+    neighbours = np.count_nonzero(steps == steps[steps > 0].min())
+    is_dense = neighbours >= _MANY_NEIGHBOURS or neighbours > max(2, share * len(steps))
+    # A counter may have one repeat for every `_MANY_NEIGHBOURS` pairs, a tenth of what measurements would have.
+    return bool(is_dense and repeats <= neighbours / _MANY_NEIGHBOURS)
 
 
 def _counts_merged_parts(numbers: NDArray[Any]) -> bool:

@@ -125,14 +125,15 @@ def _check_options(request: Preparation, earlier: EarlierDataset | None) -> None
         raise PreparationError(
             "an earlier dataset decides on the classes and the scaling", hint=f"use --like without {option}"
         )
-    if request.split and request.latest:
-        raise PreparationError("--split and --latest both choose the test examples", hint="use one of them")
+    if request.split == "by-user" and request.latest:
+        raise PreparationError("--split by-user and --latest both choose the test examples", hint="use one of them")
     uses_default_share = request.held_out is None and request.default_share is not None
     has_share = isinstance(request.held_out, float) or uses_default_share
     # A second source may have the persons of the first on purpose.
     allows_known_persons = request.split == "within-users" and request.held_out is not None
-    if (request.split or request.latest) and not (has_share or allows_known_persons):
-        option = "--split" if request.split else "--latest"
+    needs_share = request.latest or (request.split and not allows_known_persons)
+    if needs_share and not has_share:
+        option = "--latest" if request.latest else "--split"
         raise PreparationError(f"{option} applies only if a fraction is held out", hint="use it with --held-out 0.2")
 
 

@@ -23,6 +23,7 @@ from fedbus.data.images.held_out_copies import find_held_out_copies, finding_of_
 from fedbus.data.images.image_sources import ImageSource, labelled_as, origin_of
 from fedbus.data.images.writing import Target, check_readable, prepare
 from fedbus.data.preparing.earlier import EarlierDataset
+from fedbus.data.preparing.latest_examples import without_known_persons
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.preparing.related import related_images
 from fedbus.data.sites.content_keys import image_keys
@@ -64,12 +65,14 @@ def prepare_images(
         separate_held_out[0] = _with_classes_of(sources, separate_held_out[0], request)
 
     # Without a share, all images stay in one part.
-    splitter = Splitter(share, request.seed, request.split, note, request.latest)
+    splitter = Splitter(share, request.seed, request.split, note, request.latest, find_persons)
     owners = [source.user for source in sources]
     labels = [source.label for source in sources]
+    origin = origin_of(sources)
     indices_of_parts = splitter.indices(
-        owners, labels, origin_of(sources), lambda: related_images(sources, image_keys(sources), request, find_persons)
+        owners, labels, origin, lambda: related_images(sources, image_keys(sources), request, find_persons)
     )
+    indices_of_parts = without_known_persons(indices_of_parts, owners, labels, origin, request, splitter)
     parts = [_selected(sources, indices) for indices in indices_of_parts]
     parts += separate_held_out
 

@@ -189,6 +189,73 @@ def test_a_series_for_each_shop(r):
     settle(plain(r, shop=["x", "v", "w"] * (N // 3), date=days, label=sales), "time", "--latest date")
 
 
+def visits(r, name, *, is_constant):
+    """Return 50 persons or things with 12 rows each, at any time."""
+    who = np.arange(N) % 50
+    label = r.integers(0, 2, 50)[who] if is_constant else r.integers(0, 2, N)
+    seen = pd.to_datetime(18_000 + r.permutation(N), unit="D")
+    return plain(r, **{name: [f"Z{it}" for it in who]}, seen=seen, label=label)
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [("patient_id", "seen"), ("patient_id", "row"), ("unit", "seen"), ("shop", "seen --user shop")],
+)
+def test_the_latest_rows_are_refused_if_the_training_has_their_labels(name, options, r):
+    rows = visits(r, name, is_constant=True)
+    with pytest.raises(PreparationError, match=r"120 of the 120 latest .* give their label away"):
+        findings(rows, f"--latest {options}")
+    assert_apart(np.arange(N) % 50, rows, options.partition(" ")[2])
+
+
+def test_a_forecast_for_known_patients_has_to_be_asked_for(r):
+    rows = visits(r, "patient_id", is_constant=False)
+    with pytest.raises(PreparationError) as refused:
+        findings(rows, "--latest seen")
+    assert refused.value.hint.endswith("add --split within-users")
+    assert findings(rows, "--latest seen --split within-users") == ()
+    assert [*map(len, parts())] == [480, 120]
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [("shop", "seen"), ("sensor_id", "seen"), ("shop", "seen --user shop"), ("customer", "row --user customer")],
+)
+def test_the_later_rows_of_the_same_things_are_forecast(name, options, r):
+    assert findings(visits(r, name, is_constant=False), f"--latest {options}") == ()
+    assert len(parts()[1]) == (100 if "row" in options else 120)
+
+
+def test_the_latest_rows_lose_the_patients_who_return(r):
+    patients = np.r_[np.arange(N - 30) // 2, :30]
+    findings(plain(r, patient_id=patients, seen=pd.date_range("2020", periods=N)), "--latest seen")
+    assert [*map(len, parts())] == [480, 90]
+
+
+@pytest.mark.parametrize(
+    ("first", "name", "share", "way"),
+    [
+        (True, "rownames", 0.99, "blank"),
+        (False, "k", 0.05, "blank"),
+        (False, "k", 0.5, "shuffled"),
+        (True, "X", 0.1, ""),
+    ],
+)
+def test_row_numbers_are_no_input_if_rows_lack_a_label_or_were_filtered(first, name, share, way, r):
+    rows = plain(r, label=np.arange(N) * 2 // N)
+    rows.insert(0 if first else 2, name, np.arange(1, N + 1))
+    is_kept = r.random(N) < share
+    rows = rows.assign(label=rows.label.where(is_kept)) if way == "blank" else rows[is_kept]
+    output = run(rows.sample(frac=1, random_state=0) if way else rows, "--label label").output
+    assert f"{name} (it numbers the rows)" in output
+    assert "input columns: a, b\n" in output
+
+
+def test_years_with_gaps_and_distinct_amounts_stay_inputs(r):
+    rows = plain(r, year=np.sort(r.permutation(2 * N)[:N]), price=np.sort(r.permutation(10**6)[:N]))
+    assert "input columns: year, price, a\n" in run(rows[["year", "price", "a", "label"]]).output
+
+
 def test_recordings_without_times_keep_all_classes_in_both_parts(r):
     np.savez("a.npz", x=np.sin(r.normal(0, 0.2, (N, 5)).cumsum(axis=0)), y=np.arange(N) // 200)
     settle("a.npz", "time", "--latest row")
