@@ -199,7 +199,7 @@ class PrepareOptions(TypedDict, total=False):
     at least 5 users."""
     latest: str | None
     """Column with dates or times, of which a fraction holds out the latest. 'row' holds out the last examples of each
-    user, or of each class if the source is sorted by class."""
+    user, or of each class if the source is sorted by class. Known persons need --split within-users."""
     classes_from: int | str | None
     """Level of the folders that are the classes: 1 for those directly below the source. 1+2 joins the names on two
     levels. Default: detected."""

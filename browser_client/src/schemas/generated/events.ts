@@ -127,6 +127,7 @@ export const QUESTIONS = {
   years: '{column} has two-digit years, whose century is unclear',
   placeholders: '{column} has dates such as 1899-12-30, which programs write for a missing one',
   labels: '{column} has value labels that give its codes another meaning',
+  bounds: '{column} has cells such as <0.5 or >20, which only limit a value',
   dates: '{column} does not have dates in a known notation',
   zones: '{column} has dates that a time zone seems to have moved to the evening before',
   mixed: '{column} mixes notations, such as two orders of day and month, or percentages and fractions',
@@ -594,7 +595,7 @@ export const Remark = record({
   analyses: withDefault(list(integer(0)), []),
   question: optional(literal('spellings', 'dashes', 'none', 'NA', 'thousands', 'minus', 'labelled_number',
     'placeholders', 'codes', 'differences', 'single_rows', 'years', 'labels', 'dates', 'zones', 'mixed', 'damaged',
-    'header')),
+    'header', 'bounds')),
   codes: withDefault(list(real), []),
 });
 export type Remark = Checked<typeof Remark>;
