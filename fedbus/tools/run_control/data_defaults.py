@@ -19,6 +19,10 @@ DEFAULT_USERS, DEFAULT_EXAMPLES = (all_settings()[path].default for path in PART
 """Number of users if the dataset is large enough, and their examples if a run does not use all."""
 FEW_USERS = 10
 """Smallest number of users for a small dataset. With fewer, a run would hardly show how federated learning works."""
+_TABLE_ROWS = 200
+"""Rows of a table that a user gets if it has enough. With fewer, most users lack a rare class or take only a few steps.
+
+AdamW's first steps have the same size for each user, so the average then follows the majority and misses that class."""
 _MOST_LARGE_USERS = 20
 """Up to so many users with more than the default examples send class sums that give exactly the pooled head."""
 _MANY_OWNERS = 1_000
@@ -74,6 +78,8 @@ def partition_for(
     scheme = partition or RunSources.partition
     if not uses_all:
         return PartitionChoice(users or usual_users, usual_examples, scheme)
+    if dataset.table is not None:
+        usual_users = min(usual_users, max(FEW_USERS, total // _TABLE_ROWS))
     users = users or max(usual_users, math.ceil(total / MAX_EXAMPLES_PER_USER))
     # In the other schemes with owners, the number of examples is an upper limit too.
     needed = total if scheme.startswith("by-") else math.ceil(total / users)

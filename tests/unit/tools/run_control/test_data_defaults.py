@@ -14,6 +14,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.partition import partition
+from fedbus.data.tables.schema import TableSchema
 from fedbus.tools.run_control.data_defaults import PartitionChoice, partition_for
 from fedbus.tools.run_control.default_model import ensure_artifacts, fits
 
@@ -55,6 +56,22 @@ def test_the_chosen_partition_is_possible(
     assert len(owned) == chosen.users
     if not given.keys() & {"examples", "has_labeller"}:
         assert sum(map(len, owned)) == len(owners)
+
+
+@pytest.mark.parametrize(
+    ("rows", "expected"), [(45, (10, 5)), (900, (10, 90)), (4100, (20, 205)), (30_000, (100, 300))]
+)
+def test_the_users_of_a_table_get_enough_rows_for_a_rare_class(rows, expected, tmp_path):
+    table = TableSchema.model_validate(
+        {
+            "columns": [{"name": "smokes", "type": "yes-no"}],
+            "label": {"name": "ill", "type": "classes", "classes": ["a", "b"]},
+        }
+    )
+    manifest = write(tmp_path, [None] * rows).manifest.model_copy(update={"table": table})
+
+    assert partition_for(manifest)[:2] == expected
+    assert partition_for(manifest, users=30).users == 30
 
 
 def test_the_choice_is_shown_with_its_options() -> None:
