@@ -122,7 +122,7 @@ def test_data_without_a_model_get_one_that_fits_once(tmp_path: Path):
     content = {"rounds": 1, "sources": {"data": "data/users"}, "grid": {"training.epochs": [1, 2]}}
     sweep = sweep_of(content, tmp_path, preparer=RunPreparer(PreparationListener(said.append)))
     assert {run.sources.artifacts for run in sweep.runs} == {tmp_path / "data/model"}
-    assert [run.config.users * run.config.images_per_user <= 48 for run in sweep.runs] == [True, True]
+    assert [(run.config.users, run.config.images_per_user) for run in sweep.runs] == [(10, 5), (10, 5)]
     assert sum("Building a suggested one" in line for line in said) == 1
     assert sum("examples_per_user" in line for line in said) == 1
     # A run file with the same content gets the same model.
