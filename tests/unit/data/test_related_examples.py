@@ -184,12 +184,12 @@ def test_a_fit_gets_all_training_rows(conventions, tmp_path):
     data = fedbus.prepare(patients(2_555), tmp_path / "data")
     settings = {"sources": {"data": str(data.folder / "users"), "model": "linear"}}
     config = RunPreparer().prepare(RunRequest.from_settings(settings, conventions)).config
-    assert (data.summary.examples, config.users, config.images_per_user) == (2_044, 100, 21)
+    assert (data.summary.examples, config.users, config.images_per_user) == (2_044, 10, 205)
 
 
-@pytest.mark.parametrize(("labeller", "examples"), [("truth", "22"), ("openai", "20")])
-def test_the_dashboard_offers_all_rows_of_an_upload_unless_labels_cost_money(labeller, examples, tmp_path):
+@pytest.mark.parametrize(("labeller", "users", "examples"), [("truth", "10", "28"), ("openai", "13", "20")])
+def test_the_dashboard_offers_all_rows_of_an_upload_unless_labels_cost_money(labeller, users, examples, tmp_path):
     data = fedbus.prepare(patients(344), tmp_path / "data")
     upload = LabelledSources(artifacts=tmp_path / "model", users=data.folder / "users", labeller=labeller)
     values = {field.name: field.value for field in fields(upload)}
-    assert (data.summary.examples, values["users"], values["images_per_user"]) == (275, "13", examples)
+    assert (data.summary.examples, values["users"], values["images_per_user"]) == (275, users, examples)
