@@ -51,7 +51,7 @@ def settings(kind: str, users: int, examples: int) -> RunConfig:
 
 @pytest.fixture
 def people(tmp_path: Path) -> Path:
-    rows = "".join(f"{20 + at * 7 % 60},{at % 5},{('no', 'yes')[at % 2]}\n" for at in range(50))
+    rows = "".join(f"{20 + at * 7 % 41},{at % 5},{('no', 'yes')[at % 2]}\n" for at in range(50))
     (tmp_path / "people.csv").write_text(f"age,size,label\n{rows}")
     return tmp_path / "people.csv"
 
