@@ -174,7 +174,7 @@ def _clear_codes(rows: _Rows, names: Iterable[str]) -> MissingCodes:
     """Empty the cells of these columns that clearly have a code for a missing value, and return the codes."""
     codes = {}
     for name in names:
-        # The 999 of >999 is no code.
+        # In >999, 999 is a limit and not a code.
         content = as_measurements(name, rows.contents)
         # The value labels of a file say what its codes mean.
         is_plain = content.kind == "number" and content.numbers.ndim == 1 and name not in rows.table.value_labels

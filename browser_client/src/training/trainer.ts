@@ -54,7 +54,7 @@ export type TrainerCommand =
   | {
       readonly type: 'guess';
       readonly id: number;
-      /** Of the commands of one series that wait, only the newest gets a reply. */
+      /** If several commands of one series are waiting, only the newest gets a reply. */
       readonly series?: number;
       /** The round's `TaskSpec`, which names the base model that the round starts from. */
       readonly spec: Ref;
