@@ -127,7 +127,7 @@ def _use_with_texts(
         others.remove(label)
     named = [name for name in others if name not in table.nameless]
     inputs = [name for name in named if name.lower() != USER_COLUMN]
-    # A column that describes only some rows is no reason to give up the texts.
+    # Mostly empty columns do not count, so a table with only these and texts is read as texts.
     mostly_filled = [name for name in inputs if 2 * contents[name].filled >= len(table)]
     if any(not why_useless(name, contents[name]) for name in mostly_filled):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")

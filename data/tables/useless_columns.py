@@ -18,7 +18,7 @@ from fedbus.data.tables.table import Cells
 MANY_ROWS = 20
 """Minimum number of rows to recognise a column of row numbers. In fewer rows, consecutive numbers may be chance."""
 _FEWEST_FILLED = 10
-"""Fewest filled cells from which a model can learn what a mostly empty column, or its flag, tells."""
+"""Fewest filled cells of a column that is kept. A model cannot learn from fewer."""
 CONSTANT = "the same value in all rows"
 ID = "an id"
 ROW_NUMBER = "it numbers the rows"

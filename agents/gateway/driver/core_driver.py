@@ -69,7 +69,7 @@ class _Connection:
 
     Attributes:
         origin: the client's website, if the gateway does not allow it in general. The token then has to name it.
-        is_public: the client is a page of another website, whose visitors can all read its token.
+        is_public: the client is a page of another website, so every visitor can read its token.
         resumed: wakes ``receive``, which waits while the core is ``busy`` with a frame. Setting it too often is
             harmless, because ``receive`` checks ``busy`` again.
         stack: closing it removes the callback for the end of the client's token.

@@ -139,7 +139,8 @@ def _differences(study: StudyModel, indices: Iterable[int], run: Circumstances) 
 def _warnings(study: StudyModel, names: dict[int, str], run: Circumstances) -> Iterator[str]:
     """Yield the sites' findings in the analyses that have a result, whose ``names`` are given by index."""
     entries = enumerate(study.plan.entries)
-    settled = {index for index, entry in entries if isinstance(entry, BaselineEntry | CurvesEntry) and entry.rows}
+    descriptions = {index: entry for index, entry in entries if isinstance(entry, BaselineEntry | CurvesEntry)}
+    settled = {index for index, entry in descriptions.items() if entry.rows}
     for kind, warning in _WARNINGS.items():
         concerned = names.keys() - settled if kind == "repeated" else {*names}
         remarks: list[Remark] = []

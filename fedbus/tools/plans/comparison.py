@@ -151,7 +151,8 @@ class _ComparedColumn:
         # A site with decimal commas reads 1,0 as 1, so these spellings may well be one category.
         keys = {site: _lenient_keys(summary) for site, summary in with_words.items()}
         sites_with = Counter(key for of_site in keys.values() for key in of_site)
-        apart = {site for site, of_site in keys.items() if all(sites_with[key] == 1 for key in of_site)}
+        shared_keys = {key for key, count in sites_with.items() if count > 1}
+        apart = {site for site, of_site in keys.items() if shared_keys.isdisjoint(of_site)}
         # The words of a site may be among the rare ones that the others hide.
         naming_all = {site for site, summary in with_words.items() if summary.hidden <= _MOST_HIDDEN * summary.count}
         is_clear = any(naming_all - {site} for site in apart)
