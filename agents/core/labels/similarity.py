@@ -1,0 +1,93 @@
+"""Measure how similar photos are, in time and memory that grow linearly with their number.
+
+Only a sample of the photos, the *landmarks*, is compared with each other. Any other photo takes its place in their
+graph from its nearest landmarks.
+"""
+
+from __future__ import annotations
+
+import zlib
+from functools import cached_property
+
+import numpy as np
+from numpy.typing import NDArray
+
+Floats = NDArray[np.float32]
+Indices = NDArray[np.intp]
+
+MOST_LANDMARKS = 1_200
+_NEIGHBOURS = 10
+_DIFFUSION = 0.9
+"""The share of a label that passes on at each step through the graph."""
+_SHARPNESS = 3
+"""How quickly the direct similarity falls with the angle between two photos."""
+_BLOCK = 2_048
+"""Photos that are compared with the landmarks at once."""
+_TINY = 1e-9
+
+
+class Similarity:
+    """Compares photos by their embeddings [photos, width]. No result depends on their order."""
+
+    def __init__(self, embeddings: Floats) -> None:
+        centred = embeddings - embeddings.mean(axis=0, dtype=np.float64).astype(np.float32)
+        self._directions = centred / np.maximum(np.linalg.norm(centred, axis=1, keepdims=True), _TINY)
+        # Checksums give a random sample, which mostly stays when photos are added.
+        checksums = [zlib.crc32(row.tobytes()) for row in embeddings]
+        self.landmarks: Indices = np.argsort(checksums, kind="stable")[:MOST_LANDMARKS]
+        self._of_landmarks = self._directions[self.landmarks]
+
+    def to_landmarks(self, photos: Indices) -> Floats:
+        """Return the cosines [photos, landmarks], or 0 where they are negative."""
+        return np.maximum(self._directions[photos] @ self._of_landmarks.T, 0)
+
+    @cached_property
+    def among_landmarks(self) -> Floats:
+        """The result of ``to_landmarks`` for the landmarks themselves."""
+        return self.to_landmarks(self.landmarks)
+
+    def kernel(self, photos: Indices) -> Floats:
+        """Return how much the labels of these photos say about each photo, from 0 to 1, as [all photos, photos].
+
+        One half follows chains of similar photos, and the other half is the direct similarity.
+        """
+        places, shares = self._places
+        from_photos = np.einsum("pn,pnl->lp", shares[photos], self._diffusion[places[photos]])
+        diffused = sum(shares[:, [rank]] * from_photos[places[:, rank]] for rank in range(places.shape[1]))
+        direct = np.exp(_SHARPNESS * (self._directions @ self._directions[photos].T - 1))
+        kernel: Floats = (diffused + direct) / 2
+        return kernel
+
+    @cached_property
+    def _diffusion(self) -> Floats:
+        """How much the surroundings of two landmarks overlap in the graph of nearest neighbours."""
+        size = len(self.landmarks)
+        nearest, strengths = _strongest(self.among_landmarks * (1 - np.eye(size, dtype=np.float32)))
+        graph = np.zeros((size, size), np.float32)
+        np.put_along_axis(graph, nearest, strengths, axis=1)
+        graph += graph.T
+        roots = np.sqrt(np.maximum(graph.sum(axis=1), _TINY))
+        reach = np.linalg.inv(np.eye(size, dtype=np.float32) - _DIFFUSION * graph / np.outer(roots, roots))
+        reach /= np.linalg.norm(reach, axis=1, keepdims=True)
+        diffusion: Floats = reach @ reach.T
+        return diffusion
+
+    @cached_property
+    def _places(self) -> tuple[Indices, Floats]:
+        """Each photo's nearest landmarks, and their shares in it. A landmark is only itself."""
+        blocks = np.split(np.arange(len(self._directions)), range(_BLOCK, len(self._directions), _BLOCK))
+        found = [_strongest(self.to_landmarks(block)) for block in blocks]
+        places = np.concatenate([nearest for nearest, _ in found])
+        shares = np.concatenate([strengths for _, strengths in found])
+        places[self.landmarks] = np.arange(len(self.landmarks))[:, None]
+        shares[self.landmarks] = 1
+        # Scale the shares so that each photo overlaps with itself by 1.
+        overlaps = np.einsum("pa,pab,pb->p", shares, self._diffusion[places[:, :, None], places[:, None, :]], shares)
+        return places, shares / np.sqrt(np.maximum(overlaps, _TINY))[:, None]
+
+
+def _strongest(cosines: Floats) -> tuple[Indices, Floats]:
+    """Return the columns of each row's largest cosines, and the strengths of these edges."""
+    count = min(_NEIGHBOURS, cosines.shape[1])
+    nearest = np.argpartition(-cosines, count - 1, axis=1)[:, :count]
+    return nearest, np.take_along_axis(cosines, nearest, axis=1) ** 3
