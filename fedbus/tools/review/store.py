@@ -28,6 +28,10 @@ CREATE TABLE IF NOT EXISTS corrections (
     number INTEGER PRIMARY KEY, photo TEXT NOT NULL, label TEXT, made_at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
 );
 CREATE TABLE IF NOT EXISTS edits (row_id TEXT PRIMARY KEY, label TEXT);
+CREATE TABLE IF NOT EXISTS sides (
+    seed TEXT NOT NULL, content TEXT NOT NULL, file TEXT NOT NULL, is_held_out INTEGER NOT NULL,
+    PRIMARY KEY (seed, content, file)
+);
 """
 GivenBy = Literal["labeller", "folder"]
 
@@ -54,6 +58,14 @@ class Correction(NamedTuple):
 
 
 NO_CORRECTION = Correction(0, None)
+
+
+class Side(NamedTuple):
+    """Whether a run has held out a file, or trained on it. ``content`` is a digest of the file."""
+
+    content: str
+    file: str
+    is_held_out: bool
 
 
 class ListedRun(BaseModel):
@@ -133,9 +145,29 @@ class Store:
         """Return each photo with each class that a correction has ever given it."""
         return set(self._database.execute("SELECT photo, label FROM corrections"))
 
-    def correct(self, photo: str, label: str | None) -> None:
-        """Add a correction. None takes the photo's correction back."""
-        self._database.execute("INSERT INTO corrections (photo, label) VALUES (?, ?)", (photo, label))
+    def correction_times(self) -> dict[str, str]:
+        """Return when each photo's newest correction was made. Later times sort last."""
+        return dict(self._database.execute("SELECT photo, made_at FROM corrections ORDER BY number"))
+
+    def correct(self, photo: str, label: str | None, made_at: str | None = None) -> None:
+        """Add a correction. None takes the photo's correction back. A copied correction keeps its time."""
+        made_now = "strftime('%Y-%m-%d %H:%M:%f')"
+        self._database.execute(
+            f"INSERT INTO corrections (photo, label, made_at) VALUES (?, ?, coalesce(?, {made_now}))",
+            (photo, label, made_at),
+        )
+
+    def sides(self) -> dict[int, list[Side]]:
+        """Return the sides of the files for each seed, the newest last."""
+        sides: dict[int, list[Side]] = {}
+        for seed, content, file, is_held_out in self._database.execute("SELECT * FROM sides ORDER BY rowid"):
+            sides.setdefault(int(seed), []).append(Side(content, file, bool(is_held_out)))
+        return sides
+
+    def add_sides(self, seed: int, sides: Iterable[Side]) -> None:
+        """Remember the sides of a run's files."""
+        rows = ((str(seed), *side) for side in sides)
+        self._database.executemany("INSERT OR REPLACE INTO sides VALUES (?, ?, ?, ?)", rows)
 
     def edits(self) -> dict[str, str | None]:
         """Return the label that was last taken in from each edited row of the CSV file, by the row's id."""
