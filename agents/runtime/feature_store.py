@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import sqlite3
+import threading
 from pathlib import Path
 
 from fedbus.agents.runtime.machine import cache_folder
@@ -26,13 +27,14 @@ log = logging.getLogger(__name__)
 
 
 class SharedFeatures:
-    """A ``FeatureStore`` in an SQLite file. Only one thread may use it at a time.
+    """A ``FeatureStore`` in an SQLite file. Several threads may use it.
 
     If the file cannot be used, the results are kept in memory. An error of the store never ends a task.
     """
 
     def __init__(self, path: Path, *, most_bytes: int = MAX_BYTES) -> None:
         self._most_bytes = most_bytes
+        self._lock = threading.Lock()
         self._unchecked = most_bytes
         """Bytes stored since the last check of the size. It starts at the limit, so that the first write checks."""
         try:
@@ -47,7 +49,8 @@ class SharedFeatures:
     def find(self, key: bytes) -> bytes | None:
         """Return what is stored under a key, or None."""
         try:
-            found = self._database.execute("SELECT value FROM features WHERE key = ?", (key,)).fetchone()
+            with self._lock:
+                found = self._database.execute("SELECT value FROM features WHERE key = ?", (key,)).fetchone()
         except sqlite3.Error as error:
             log.warning("a stored result cannot be read: %s", error)
             return None
@@ -56,11 +59,12 @@ class SharedFeatures:
     def keep(self, key: bytes, value: bytes) -> None:
         """Store bytes under a key. If the limit is reached, forget the oldest entries."""
         try:
-            self._database.execute("INSERT OR IGNORE INTO features (key, value) VALUES (?, ?)", (key, value))
-            self._unchecked += len(value)
-            if self._unchecked * _CHECKS >= self._most_bytes:
-                self._unchecked = 0
-                self._forget()
+            with self._lock:
+                self._database.execute("INSERT OR IGNORE INTO features (key, value) VALUES (?, ?)", (key, value))
+                self._unchecked += len(value)
+                if self._unchecked * _CHECKS >= self._most_bytes:
+                    self._unchecked = 0
+                    self._forget()
         except sqlite3.Error as error:
             log.warning("a result cannot be stored: %s", error)
 
@@ -81,7 +85,7 @@ def shared_features() -> SharedFeatures:
 
 
 def _opened(path: str) -> sqlite3.Connection:
-    # Tasks are trained in changing threads, one after the other. Without transactions, other processes rarely wait.
+    # Without transactions, other processes rarely wait.
     database = sqlite3.connect(path, timeout=_WAIT_S, check_same_thread=False, isolation_level=None)
     database.execute("PRAGMA journal_mode=WAL")
     # After a power failure, results may be missing. They are then computed again.

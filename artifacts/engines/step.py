@@ -8,6 +8,7 @@ each batch, and `parameters` at the end.
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -35,7 +36,8 @@ from fedbus.bus.process.temporary_folders import temporary_folder
 class StepEngine(SessionEngine):
     """Trains one user at a time.
 
-    `files` has paths by role: the graphs `predict` and `step`, and optionally `prefix` and `weights`.
+    `files` has paths by role: the graphs `predict` and `step`, and optionally `prefix` and `weights`. These two
+    must exist for as long as the engine is used.
     """
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
@@ -44,12 +46,23 @@ class StepEngine(SessionEngine):
         super().__init__(manifest, threads)
         self.spec: StepSpec = manifest.step
         with opening(), beside_weights(files) as paths:
-            self._prefix = InferenceSession(paths["prefix"], self.options) if "prefix" in paths else None
             self._predict = InferenceSession(paths["predict"], self.options)
             self._step = InferenceSession(paths["step"], self.options)
         self._feeds: dict[str, Any] = {}
         self._files = files
         self._thinned: dict[int, InferenceSession] = {}
+        self._opening_prefix = threading.Lock()
+
+    def features(self, inputs: Floats) -> Floats:
+        """Return the activations of the frozen backbone. Several threads may call this at the same time.
+
+        The first call opens the backbone, which a caller that finds all features in a cache never needs.
+        """
+        with self._opening_prefix:
+            if self._prefix is None and "prefix" in self._files:
+                with opening(), beside_weights(self._files) as paths:
+                    self._prefix = InferenceSession(paths["prefix"], self.options)
+        return super().features(inputs)
 
     def thinned_features(self, inputs: Floats, thinning: int = 2) -> Floats:
         """Return the features of images from one in 2 or 4 patches, which is faster for augmented copies.
