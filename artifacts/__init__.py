@@ -5,10 +5,11 @@ The modules in this folder describe and read artifacts. Open ``manifest.py`` fir
 - Other manifests: ``code_manifest.py`` and ``fit_manifest.py``, for runs without graphs.
 - Inputs and outputs: ``model_specs.py``, ``model_input.py``, ``graph_names.py`` and ``regression_targets.py``.
 - Settings of a build: ``options.py`` and ``train_mode.py``.
-- Weights: ``weights.py``, ``lora_weights.py`` and ``quantize.py``.
+- Weights: ``weights.py``, ``lora_weights.py``, ``tensor_files.py`` and ``quantize.py``.
 
 ``engines`` runs and trains the models, and ``exported`` writes a trained model for other programs. ``sources`` and
 ``building`` need torch: they load a model and build artifacts from it. ``torch_engine`` runs the graphs with torch.
+``encoders`` writes transformers in their fast forms, and ``siglip`` builds from a SigLIP with it, without torch.
 ``ort_training`` builds and runs the files for onnxruntime's training build. The shipped artifacts are in ``default/``.
 
 The modules share these terms:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -14,49 +12,43 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from fedbus.artifacts.building.facts import engine_roles, optimizer_facts, package_versions
 from fedbus.artifacts.building.folder import FILES, describe_files, path_of, staging, write_manifest
 from fedbus.artifacts.building.frozen_body import remembering_body
 from fedbus.artifacts.building.losses import Loss, cross_entropy, prepare_loss
 from fedbus.artifacts.building.model_checks import check_module, check_outputs
 from fedbus.artifacts.building.outputs import takes_logits
-from fedbus.artifacts.building.step.encoders import Encoder
 from fedbus.artifacts.building.step.files import frozen_encoder, write_step
 from fedbus.artifacts.building.step.float16 import write_float16
 from fedbus.artifacts.building.step.memory import estimate_memory
 from fedbus.artifacts.building.step.model_parts import SplitModel, describe_norms, split_model
 from fedbus.artifacts.building.step.parity_check import MaskedGradientError
-from fedbus.artifacts.building.step.vit import describe_encoder, write_vit
 from fedbus.artifacts.building.trainable_model import TrainableModel, count_dropouts, count_fixed_norms
 from fedbus.artifacts.building.verification import Verification, check_against_torch, check_reduced_backbone
-from fedbus.artifacts.graph_names import LABELS, LEARNING_RATE_INITIALIZER, LOGITS, LOSS, PIXELS
+from fedbus.artifacts.encoders.encoder import Encoder
+from fedbus.artifacts.encoders.panels import describe_encoder, panel_tensors, role_of_panels
+from fedbus.artifacts.graph_names import LABELS, LOGITS, LOSS, PIXELS
 from fedbus.artifacts.manifest import (
     ENCODER_KEY,
     ENCODER_PREFIX,
     MAX_NAME_LENGTH,
-    ORT_TRAINING,
     STEP,
-    STEP_ENCODER,
     STEP_HALF,
-    STEP_VIT,
     TOKENIZER,
     TRAINABLE,
-    VIT_PREFIX,
     ArtifactManifest,
     BuildInfo,
-    OptimizerFacts,
     StepSpec,
     TrainableTensor,
-    training_roles,
 )
 from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, target_scale_in
 from fedbus.artifacts.options import BuildOptions, check_options, options_for
 from fedbus.artifacts.ort_training.building.files import wants_training_files, write_training_files
 from fedbus.artifacts.progress import Stage, repeating
 from fedbus.artifacts.regression_targets import standardised_levels
+from fedbus.artifacts.tensor_files import write_tensors
 from fedbus.artifacts.train_mode import parse_mode
 
-# Packages whose versions the manifest records, because they affect the result of a build.
-_RECORDED_PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "onnxruntime-training-cpu")
 # Number of random examples for the comparison with torch. The largest batch in `TorchSteps` has this size.
 _PARITY_EXAMPLES = 5
 # Number of random examples on which a float16 or int8 backbone is compared with the float32 one.
@@ -199,11 +191,11 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
             inputs=(PIXELS, LABELS),
             outputs=(LOSS, LOGITS),
             label_smoothing=options.label_smoothing,
-            optimizer=_optimizer_spec(options),
+            optimizer=optimizer_facts(options),
             trainable=_layout(trained),
             trainable_count=len(initial),
             files=files,
-            engines=_engine_roles(files),
+            engines=engine_roles(files),
             prefix=backbone,
             step=step,
             memory=estimate_memory(parts),
@@ -232,8 +224,8 @@ def _write_step_engines(
 ) -> StepSpec | None:
     """Write the files of the engine `step`, if the options ask for it, and of its variants that suit the model."""
     step = write_step(folder, parts, loss, options, encoder) if STEP in options.engines else None
-    if step and encoder:
-        write_vit(folder, encoder, parts.example, parts.features)
+    if step and encoder and (panels := role_of_panels(encoder)):
+        write_tensors(path_of(folder, panels), panel_tensors(encoder))
     # Float16 only pays on GPUs. onnxruntime-web runs the loops of recurrent layers on the CPU.
     if step and STEP_HALF in options.engines and not parts.has_loops:
         roles = ["predict", "step"]
@@ -261,7 +253,7 @@ def _build_info(base: Buildable, parts: SplitModel, options: BuildOptions, comma
     return BuildInfo(
         command=command,
         seed=options.seed,
-        versions=_versions(),
+        versions=package_versions(("torch", "transformers", "peft")),
         max_gradient_error=0.0,
         max_logit_error=0.0,
         fixed_norms=fixed_norms or None,
@@ -309,46 +301,7 @@ def _remove_float16(manifest: ArtifactManifest, folder: Path) -> ArtifactManifes
     for role in removed:
         path_of(folder, role).unlink()
     files = {role: file for role, file in manifest.files.items() if role not in removed}
-    return manifest.model_copy(update={"files": files, "engines": _engine_roles(files)})
-
-
-def _engine_roles(files: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
-    """Return the roles of the files that each engine opens. Engines with a missing file are left out."""
-    step = tuple(role for role in ("prefix", "predict", "step", "weights") if role in files)
-    # `prefix_model` is the backbone for `ort-training`, whereas `prefix` is the one for `step`.
-    training = training_roles(split="prefix_model" in files)
-    engines = {}
-    if files.keys() >= set(training):
-        engines[ORT_TRAINING] = training
-    if step:
-        engines[STEP] = step
-    if "half_step" in files:
-        engines[STEP_HALF] = tuple(f"half_{role}" if f"half_{role}" in files else role for role in step)
-    for engine, prefix in {STEP_VIT: VIT_PREFIX, STEP_ENCODER: ENCODER_PREFIX}.items():
-        if prefix in files:
-            engines[engine] = (prefix, *(role for role in step if role != "prefix"))
-    return engines
-
-
-def _optimizer_spec(options: BuildOptions) -> OptimizerFacts:
-    return OptimizerFacts(
-        kind=options.optimizer,
-        stateless=options.optimizer == "sgd",
-        learning_rate=options.learning_rate,
-        learning_rate_initializer=LEARNING_RATE_INITIALIZER,
-        weight_decay=options.weight_decay,
-        clip_norm=options.clip_norm,
-        proximal=options.proximal,
-    )
-
-
-def _versions() -> dict[str, str]:
-    versions = {}
-    for name in _RECORDED_PACKAGES:
-        # Only one of the two onnxruntime packages is installed.
-        with suppress(PackageNotFoundError):
-            versions[name] = version(name)
-    return versions
+    return manifest.model_copy(update={"files": files, "engines": engine_roles(files)})
 
 
 def _layout(tensors: Mapping[str, NDArray[np.float32]]) -> tuple[TrainableTensor, ...]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import onnx
@@ -71,12 +72,8 @@ def write_other_head(
     initial = np.zeros(sum(tensor.count for tensor in (weights, *bias)), "<f4")
     # Some sources begin their head with zeros, and their learning rate relies on that.
     if np.fromfile(path_of(source, TRAINABLE), "<f4").any():
-        initial[weights.span] = _random_weights(weights.count, manifest.build.seed)
-    path_of(folder, TRAINABLE).write_bytes(initial.tobytes())
-    for role, graph in _graphs(len(classes), width, has_bias=bool(bias)).items():
-        onnx.save(parse_model(graph), path_of(folder, role))
-        if f"half_{role}" in manifest.files:
-            write_float16(path_of(folder, role), path_of(folder, f"half_{role}"))
+        initial[weights.span] = random_weights(weights.count, manifest.build.seed)
+    write_head(folder, initial, weights.shape, half="half_step" in manifest.files)
 
     added = len(initial) - manifest.trainable_count
     total = manifest.model.parameters_total + added
@@ -92,7 +89,21 @@ def write_other_head(
     return manifest.model_copy(update=changes)
 
 
-def _random_weights(count: int, seed: int) -> NDArray[np.float64]:
+def write_head(folder: Path, initial: NDArray[Any], shape: Sequence[int], *, half: bool) -> None:
+    """Write the `HEAD_ROLES`, those for float16 only with ``half``.
+
+    ``initial`` has the weights, whose shape is [classes, width], and then the bias, if there is one.
+    """
+    classes, width = shape
+    path_of(folder, TRAINABLE).write_bytes(initial.astype("<f4").tobytes())
+    for role, graph in _graphs(classes, width, has_bias=len(initial) > classes * width).items():
+        onnx.save(parse_model(graph), path_of(folder, role))
+        if half:
+            write_float16(path_of(folder, role), path_of(folder, f"half_{role}"))
+
+
+def random_weights(count: int, seed: int) -> NDArray[np.float64]:
+    """Return the initial weights of a new head."""
     return np.random.default_rng(seed).normal(0, _DEVIATION, count)
 
 

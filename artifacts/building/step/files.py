@@ -6,7 +6,6 @@ have only standard operators. They share the frozen weights by referring to rang
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
@@ -38,18 +37,20 @@ from torch.fx import GraphModule
 from fedbus.artifacts.building.export_errors import explain_export_errors
 from fedbus.artifacts.building.folder import path_of
 from fedbus.artifacts.building.losses import Loss
-from fedbus.artifacts.building.step.encoder_graph import encoder_graph
-from fedbus.artifacts.building.step.encoders import Encoder, read_encoder
+from fedbus.artifacts.building.step.encoders import read_encoder
 from fedbus.artifacts.building.step.loops import LOOP, write_scan
 from fedbus.artifacts.building.step.model_parts import SplitModel
 from fedbus.artifacts.building.step.trace import Traced, frozen_tensors, trace_prediction, trace_prefix, trace_step
 from fedbus.artifacts.building.torch_internals import mutates
+from fedbus.artifacts.encoders.encoder import Encoder
+from fedbus.artifacts.encoders.graph import int8_prefix
 from fedbus.artifacts.errors import ExportError, TrainModeError
 from fedbus.artifacts.graph_names import exported_name
 from fedbus.artifacts.graphs import IR_VERSION
 from fedbus.artifacts.manifest import StepSpec
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
-from fedbus.artifacts.quantize import quantized, write_quantized
+from fedbus.artifacts.quantize import write_quantized
+from fedbus.artifacts.tensor_files import stored_tensors
 
 OPSET = 20
 # The model's frozen tensors are stored in the ONNX file up to this size, and larger ones in the weights file.
@@ -102,8 +103,7 @@ def write_step(
         if encoder is None or encoder.pooling == "class":
             write_quantized(path_of(folder, "exact_prefix"), path_of(folder, "prefix"), reduced)
         else:
-            graph = encoder_graph(encoder, parts.example.shape[1:], OPSET)
-            path_of(folder, "prefix").write_bytes(quantized(graph, reduced).SerializeToString())
+            path_of(folder, "prefix").write_bytes(int8_prefix(encoder, parts.example.shape[1:]))
     else:
         _write_weights(folder, "weights", _frozen_weights(parts, parts.whole) | unused)
         if parts.prefix is not None:
@@ -189,7 +189,7 @@ def _refer_to_weights(initializers: Any, names: Mapping[str, str], weights: Path
 
     `names` maps the name of a constant in the traced graph to its name in the model. Other constants stay unchanged.
     """
-    spans = _tensor_spans(weights) if names else {}
+    stored = stored_tensors(weights) if names else {}
     for name, value in list(initializers.items()):
         if name not in names:
             continue
@@ -199,8 +199,9 @@ def _refer_to_weights(initializers: Any, names: Mapping[str, str], weights: Path
         value.name = model_name
         if constant.nbytes > _INLINE_BYTES:
             shape = ir.Shape(constant.shape.numpy())
+            *_, offset, length = stored[model_name]
             value.const_value = ir.ExternalTensor(
-                weights.name, *spans[model_name], constant.dtype, shape=shape, name=model_name, base_dir=weights.parent
+                weights.name, offset, length, constant.dtype, shape=shape, name=model_name, base_dir=weights.parent
             )
         initializers[model_name] = value
 
@@ -227,13 +228,3 @@ def _to_onnx(program: ExportedProgram, traced: Traced) -> ir.Model:
     )  # fmt: skip
     model: ir.Model = exported.model
     return model
-
-
-def _tensor_spans(weights: Path) -> dict[str, tuple[int, int]]:
-    """Return the offset and length in bytes of each tensor in a safetensors file, by name."""
-    with weights.open("rb") as stream:
-        # The file has eight bytes with the size of its JSON header, then the header, and then the data.
-        size = int.from_bytes(stream.read(8), "little")
-        header = json.loads(stream.read(size))
-    spans = {name: tensor["data_offsets"] for name, tensor in header.items() if name != "__metadata__"}
-    return {name: (8 + size + start, end - start) for name, (start, end) in spans.items()}

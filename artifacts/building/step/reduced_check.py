@@ -24,6 +24,13 @@ def compare_reduced(
     """
     expected = exact.features(inputs)
     features = reduced.features(inputs)
+    error = checked_error(expected, features, stored)
+    same = exact.predict(expected).argmax(-1) == reduced.predict(features).argmax(-1)
+    return ReducedPrefix(stored=stored, features_error=error, same_predictions=float(same.mean()))
+
+
+def checked_error(expected: NDArray[np.float32], features: NDArray[np.float32], stored: ReducedAs) -> float:
+    """Return the relative difference of a `stored` backbone's features. Raise SelfCheckError if it is too large."""
     error = float(np.linalg.norm(features - expected) / max(float(np.linalg.norm(expected)), 1e-9))
     # Written with `not`, so that NaN fails too.
     if not error <= REDUCED_TOLERANCE:
@@ -32,5 +39,4 @@ def compare_reduced(
             hint="some weights are too large for this format, or their magnitudes vary too much: "
             "leave out --backbone-dtype",
         )
-    same = exact.predict(expected).argmax(-1) == reduced.predict(features).argmax(-1)
-    return ReducedPrefix(stored=stored, features_error=error, same_predictions=float(same.mean()))
+    return error

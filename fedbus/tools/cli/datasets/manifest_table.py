@@ -136,6 +136,8 @@ def _reduced_row(manifest: ArtifactManifest) -> dict[str, str]:
 
 def _describe_agreement(build: BuildInfo) -> str:
     """Return the largest differences between the artifacts and PyTorch."""
+    if "torch" not in build.versions:
+        return "not compared, because the build did not need PyTorch"
     errors_by_name = {
         "outputs": build.max_logit_error,
         "gradients": build.max_gradient_error,

@@ -11,7 +11,7 @@ import torch
 from safetensors.torch import load_file
 
 from fedbus.artifacts.building.step.encoders import read_encoder
-from fedbus.artifacts.building.step.vit import _ZERO_POINT, BLOCK, PANEL, to_panels, write_vit
+from fedbus.artifacts.encoders.panels import _ZERO_POINT, BLOCK, PANEL, role_of_panels, to_panels
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.engines.thinned import thinned_prefix
@@ -39,7 +39,7 @@ def test_weights_stay_within_the_limits_for_sums_of_16_bits() -> None:
     torch.manual_seed(0)
     # Equal magnitudes reach the limit of the length, and outliers that of a single weight.
     matrix = torch.cat([torch.randn(15, 256).sign(), torch.zeros(1, 256), torch.randn(16, 256) ** 5])
-    integers, scales = from_panels(to_panels(matrix))
+    integers, scales = from_panels(torch.from_numpy(to_panels(matrix.numpy())))
     assert integers.abs().max() == 63
     assert integers.reshape(-1, 32, 2, 2).square().sum((1, 3)).max() == 160**2
     assert ((integers * scales - matrix.reshape(integers.shape)).abs() <= 0.501 * scales).all()
@@ -67,13 +67,12 @@ def test_the_file_has_the_frozen_layers(folder: Path) -> None:
     ],
     ids=str,
 )
-def test_only_layers_that_the_kernels_compute_get_a_file(folder: Path, tmp_path: Path, change: dict[str, Any]) -> None:
+def test_only_layers_that_the_kernels_compute_get_a_file(folder: Path, change: dict[str, Any]) -> None:
     weights = load_file(folder / "exact_weights.safetensors")
     model, pixels = small_vit(), torch.from_numpy(PIXELS)
     features = model.vit(pixels).last_hidden_state[:, 0]
-    if encoder := read_encoder(weights, model.config.to_dict() | change, pixels, features):
-        write_vit(tmp_path, encoder, pixels, features)
-    assert (tmp_path / "vit_prefix.safetensors").exists() == (not change)
+    encoder = read_encoder(weights, model.config.to_dict() | change, pixels, features)
+    assert (encoder and role_of_panels(encoder)) == (None if change else VIT_PREFIX)
 
 
 def test_the_native_engine_skips_the_black_squares_of_a_chessboard(folder: Path) -> None:

@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 from transformers import AutoImageProcessor
 
+from fedbus.agents.runtime import model_cache
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.building.other_head import HEAD_ROLES, has_replaceable_head, write_other_head
 from fedbus.artifacts.class_texts import class_descriptions
@@ -26,7 +27,6 @@ from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.weights import read_weights
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.image_format import Resizing
-from fedbus.tools.run_control import pretrained_artifacts
 from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from tests.conftest import BuiltOnce
 from tests.support.small_encoders import CLASSES, ENCODERS, PIXELS, SIDE, error_of, exact_features, small_encoder
@@ -136,7 +136,7 @@ def test_whole_photos_reach_the_exported_processor(dinov2: str, tmp_path: Path) 
 def test_the_classes_of_the_pretrained_head_are_not_given_a_new_one(dinov2: str) -> None:
     file = build_pretrained(dinov2, CLASSES) / MANIFEST_NAME
     manifest = json.loads(file.read_text())
-    manifest["base"]["own_classes"] = pretrained_artifacts._classes_digest(["dog", "eel"])
+    manifest["base"]["own_classes"] = model_cache._classes_digest(["dog", "eel"])
     file.write_text(json.dumps(manifest))
     with pytest.raises(BuildsAgainError):
         build_pretrained(dinov2, ["eel", "dog"], report=refuse)

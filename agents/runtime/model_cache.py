@@ -1,0 +1,216 @@
+"""Keep the training artifacts of pretrained models in the cache folder of the operating system's account.
+
+Each model is built once, also if several processes ask for it at the same time. Each choice of classes has a folder of
+its own. For photos, it shares the large files with the first build.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from pydantic import JsonValue
+
+from fedbus.agents.runtime.machine import cache_folder
+from fedbus.artifacts.building.folder import staging, write_manifest
+from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY
+from fedbus.artifacts.errors import ManifestError
+from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME, POOLING_KEY, ArtifactManifest, load_manifest
+from fedbus.artifacts.model_specs import ImageSpec
+from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.progress import Stage, repeating
+from fedbus.bus.process.file_locks import try_lock
+from fedbus.bus.process.files import link_or_copy
+from fedbus.data.class_names import make_unique
+
+TRAINED_PART: Final = "head"
+"""The trained part. All layers before it run only once for each photo."""
+FROZEN_DTYPE: Final = "int8"
+"""Format of the frozen layers, which makes them faster than float32, and their download a quarter as large."""
+_ANY_CLASSES = ("first", "second")
+"""The classes of a build of which only the frozen layers are needed."""
+_LOCK_POLL_S = 0.05
+_BUILD = 4
+"""Version of the build, which is part of each folder's name. Increase it to make cached artifacts outdated."""
+_KEY_LENGTH = 12
+_BACKBONE_KEY = "backbone"
+"""Key of `ArtifactManifest.base` with a digest that all builds of one image model share."""
+_OWN_CLASSES_KEY = "own_classes"
+"""Key of `ArtifactManifest.base` with a digest of the classes for which the model keeps its pretrained head."""
+_CHANGED_TYPES = ("dinov2", "siglip")
+"""Types of models whose frozen layers were other ones in builds without `_BACKBONE_KEY`."""
+
+
+class Request(NamedTuple):
+    """What a build depends on."""
+
+    model: str
+    classes: Sequence[str] | None
+    descriptions: Mapping[str, str]
+
+
+class Built(NamedTuple):
+    """The manifest of newly written files, and the classes for which their model keeps its pretrained head."""
+
+    manifest: ArtifactManifest
+    own_classes: Sequence[str] = ()
+
+
+def cached_artifacts(request: Request, build: Callable[[Path], Built], stage: Stage) -> Path:
+    """Return the folder with the requested artifacts. If no earlier build serves, ``build`` writes into a folder."""
+    folder = folder_of(request)
+    if _is_built(folder):
+        return folder
+    with _alone(request.model, stage):
+        if not _is_built(folder) and not _derive(request, folder):
+            with staging(folder) as staged:
+                write_manifest(staged, _finished(request, build(staged), staged))
+    return folder
+
+
+def siglip_artifacts(model: str, stage: Stage = lambda text: None) -> Path:
+    """Return a folder with the frozen layers of a SigLIP, and a head for any classes. This needs no torch.
+
+    Raises:
+        ExportError: the model cannot be loaded, or only torch can build it.
+    """
+    for folder in earlier_builds(model):
+        return folder
+    return cached_artifacts(Request(model, _ANY_CLASSES, {}), lambda folder: build_siglip(model, folder, stage), stage)
+
+
+def build_siglip(model: str, folder: Path, stage: Stage) -> Built:
+    """Write the files of a SigLIP. Raise NeedsTorchError before that for other models."""
+    # Imported here, because onnx and the hub's client load slowly.
+    from fedbus.artifacts.siglip.build import SiglipBuild
+    from fedbus.artifacts.siglip.files import SiglipFiles
+
+    build = SiglipBuild(SiglipFiles(model, stage))
+    with repeating(stage) as progress:
+        progress("building the model")
+        return Built(build.write(folder, build_command(model)))
+
+
+def build_command(model: str) -> str:
+    """Return the command that builds such artifacts outside the cache."""
+    return f"fedbus artifacts build --model {model} --train {TRAINED_PART} --backbone-dtype {FROZEN_DTYPE}"
+
+
+@contextmanager
+def _alone(model: str, stage: Stage) -> Iterator[None]:
+    """Let one process or thread at a time build a model. The kernel releases the lock of a process that has ended."""
+    file = cache_folder() / "locks" / f"{_readable(model)}.lock"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    with file.open("w") as lock:
+        if not try_lock(lock.fileno()):
+            with repeating(stage) as progress:
+                progress(f"waiting for another build of {model}")
+                while not try_lock(lock.fileno()):
+                    time.sleep(_LOCK_POLL_S)
+        yield
+
+
+def _finished(request: Request, built: Built, folder: Path) -> ArtifactManifest:
+    """Return the manifest of a new build, with the facts by which requests for other classes find an image model."""
+    # Imported here, because onnx loads slowly.
+    from fedbus.artifacts.building.other_head import has_replaceable_head, write_other_head
+
+    manifest, own_classes = built
+    if not isinstance(manifest.model, ImageSpec):
+        return manifest
+    if request.classes and manifest.has_new_head and has_replaceable_head(manifest, folder):
+        # The random weights of a head should not depend on whether its classes were the first ones.
+        manifest = write_other_head(manifest, folder, request.classes, folder)
+    facts = {_BACKBONE_KEY: _digest(request.model), _OWN_CLASSES_KEY: _classes_digest(own_classes)}
+    return with_facts(manifest, facts)
+
+
+def _derive(request: Request, folder: Path) -> bool:
+    """Write the artifacts from an earlier build of the model for other classes. Return False if none can serve."""
+    model, classes, _ = request
+    earlier = earlier_builds(model)
+    if not classes or not earlier:
+        return False
+    # Imported here, because onnx loads slowly.
+    from fedbus.artifacts.building.other_head import HEAD_ROLES, has_replaceable_head, write_other_head
+
+    source, manifest = next(iter(earlier.items()))
+    if manifest.base[_OWN_CLASSES_KEY] == _classes_digest(classes) or not has_replaceable_head(manifest, source):
+        return False
+    with staging(folder) as staged:
+        share_files(manifest, source, staged, manifest.files.keys() - set(HEAD_ROLES))
+        manifest = write_other_head(manifest, source, classes, staged)
+        optimizer = manifest.optimizer.model_copy(update={"learning_rate": BuildOptions.learning_rate})
+        facts = {key: value for key, value in manifest.base.items() if key != DESCRIPTIONS_KEY}
+        write_manifest(staged, manifest.model_copy(update={"optimizer": optimizer, "base": facts}))
+    return True
+
+
+def earlier_builds(model: str) -> dict[Path, ArtifactManifest]:
+    """Return the complete builds of an image model that resize photos as its image processor does."""
+    builds = {}
+    for folder in sorted((cache_folder() / "models").glob(f"{_readable(model)}-{'?' * _KEY_LENGTH}")):
+        with suppress(ManifestError, OSError):
+            manifest = load_manifest(folder, verify=False)
+            is_complete = all((folder / file.path).stat().st_size == file.size for file in manifest.files.values())
+            if is_complete and manifest.base.get(_BACKBONE_KEY) == _digest(model):
+                builds[folder] = manifest
+    return builds
+
+
+def share_files(manifest: ArtifactManifest, source: Path, target: Path, roles: Collection[str]) -> None:
+    """Give another folder the files with these roles, if possible without a copy."""
+    for role in roles:
+        name = manifest.files[role].path
+        link_or_copy(source / name, target / name)
+
+
+def with_facts(manifest: ArtifactManifest, facts: Mapping[str, JsonValue]) -> ArtifactManifest:
+    """Return the manifest with further entries in its field `base`."""
+    return manifest.model_copy(update={"base": {**manifest.base, **facts}})
+
+
+def _is_built(folder: Path) -> bool:
+    """Return whether a folder has artifacts that can be reused.
+
+    Earlier versions gave each text encoder a random head, and not one that starts from the class names. Their manifests
+    lack ``FROM_NAMES_KEY``, and such artifacts are built again. So are those of the `_CHANGED_TYPES`.
+    """
+    if not (folder / MANIFEST_NAME).exists():
+        return False
+    about = load_manifest(folder, verify=False).base
+    config = about.get("config")
+    if isinstance(config, dict) and config.get("model_type") in _CHANGED_TYPES:
+        return _BACKBONE_KEY in about
+    is_text_encoder = POOLING_KEY in about
+    return not is_text_encoder or FROM_NAMES_KEY in about
+
+
+def folder_of(request: Request) -> Path:
+    """Return a folder with a readable name, which differs for other models, classes and changed local files."""
+    return cache_folder() / "models" / f"{_readable(request.model)}-{_digest(*request)}"
+
+
+def _readable(model: str) -> str:
+    return re.sub(r"[^A-Za-z0-9.-]+", "-", model).strip("-.")[-60:]
+
+
+def _digest(model: str, classes: Sequence[str] | None = None, descriptions: Mapping[str, str] | None = None) -> str:
+    path = Path(model)
+    files = [path.resolve(), *sorted(path.iterdir())] if path.is_dir() else []
+    changed = [(str(file), file.stat().st_mtime_ns) for file in files]
+    return _key_of((_BUILD, model, classes and list(classes), changed, *(descriptions or {}).items()))
+
+
+def _classes_digest(classes: Sequence[str]) -> str:
+    """Return the same digest for these classes in any order."""
+    return _key_of(sorted(make_unique(classes)))
+
+
+def _key_of(identity: object) -> str:
+    return hashlib.sha256(repr(identity).encode()).hexdigest()[:_KEY_LENGTH]
