@@ -10,8 +10,6 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import RawLabel
-from fedbus.agents.labeller.image_classifier import ImageClassifier
-from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.labeller.siglip import Siglip
 from fedbus.agents.labeller.zero_shot import ZeroShotClassifier
 from fedbus.agents.runtime.feature_store import shared_features
@@ -34,7 +32,7 @@ class Classifier(Protocol):
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[RawLabel]:
         """Return the most probable classes of each image, uint8 [height, width, channels].
 
-        If the best class is not probable enough, the raw label has the failure "unknown", so the image gets no label.
+        If no class fits well enough, the raw label has the failure "unknown", so the image gets no label.
         This uses one core. Several threads may call it at the same time.
         """
 
@@ -50,9 +48,12 @@ def open_classifier(
     descriptions = descriptions or {}
     try:
         if not _reads_class_names(source):
+            # Imported here, because scipy and onnx load slowly.
+            from fedbus.agents.labeller.image_classifier import ImageClassifier
+
             return ImageClassifier(source, classes, min_probability, catch_all_of(classes, descriptions))
         model = Siglip(source, shared_features())
-        return ZeroShotClassifier(model, classes, min_probability, descriptions, traits_of(source).glance)
+        return ZeroShotClassifier(model, classes, min_probability, descriptions)
     except ExportError as error:
         raise LabelModelError(error.message, hint=error.hint) from None
 

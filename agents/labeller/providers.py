@@ -25,6 +25,7 @@ from fedbus.agents.core.labels.sources import Images, RecordedLabels, image_dige
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.cache import RawLabelCache, open_cache
+from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.errors import ExportError
@@ -65,13 +66,13 @@ def check_provider(name: str, settings: LabellerSettings, *, model: str = "") ->
 
 def _check_model(source: str) -> None:
     """Check that the packages for a model are installed and that it exists, without loading them."""
-    for package in ("torch", "transformers"):
+    for package in ("torch", "transformers") if traits_of(source).needs_torch else ():
         if find_spec(package) is None:
             raise LabelModelError(
                 f"the labeller 'model' needs the package {package}, which comes with fedbus[export]",
                 hint=install_command("fedbus[export]"),
             )
-    # Imported here, because it needs the packages that were just checked.
+    # Imported here, because the client of the hub loads slowly.
     from fedbus.artifacts.sources.hub import check_exists
 
     try:

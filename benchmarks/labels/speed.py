@@ -1,6 +1,7 @@
 """Time the whole command, and the same command after corrections: ``python -m benchmarks.labels.speed CLONES``.
 
-The first time starts with an empty cache of fedbus, so it includes the build. The models must be downloaded already.
+The first time starts with an empty cache of fedbus, so it includes the build. The model must be downloaded already.
+Options that this program does not know go to ``fedbus demo``.
 """
 
 from __future__ import annotations
@@ -19,9 +20,8 @@ from huggingface_hub.constants import HF_HOME
 
 from benchmarks.common import report
 from benchmarks.labels.sets import SETS, Photos
-from fedbus.agents.core.schemas.run_config import SIGLIP
 
-TRAINED, TESTED = 400, 100
+TRAINED, TESTED = 800, 200
 CORRECTIONS = 20
 ROOT = Path(__file__).parents[2]
 
@@ -50,7 +50,8 @@ def correct(path: Path, truth: dict[str, str]) -> None:
 
 def seconds_of(words: list[str], folder: Path) -> float:
     """Run a Python module in a folder that also has the cache, and return its time."""
-    places = {"XDG_CACHE_HOME": str(folder / "cache"), "HF_HOME": HF_HOME, "PYTHONPATH": str(ROOT)}
+    path = os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
+    places = {"XDG_CACHE_HOME": str(folder / "cache"), "HF_HOME": HF_HOME, "PYTHONPATH": path}
     began = time.monotonic()
     subprocess.run([sys.executable, "-m", *words], cwd=folder, env=os.environ | places, check=True)
     return time.monotonic() - began
@@ -60,25 +61,21 @@ def main() -> None:
     """Print both ratios."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("clones", type=Path)
-    parser.add_argument("--model", default="facebook/dinov2-small")
-    parser.add_argument("--clients", default="native:2")
-    arguments = parser.parse_args()
+    arguments, options = parser.parse_known_args()
     if find_spec("sklearn") is None:
         raise SystemExit("The plain script needs scikit-learn. Install it with pip.")
     train, test = SETS["trash"]._replace(trained=TRAINED, tested=TESTED).photos(arguments.clones)
     classes = ",".join(sorted(set(test.values())))
-    demo = ["fedbus", "demo", "--data", "photos", "--classes", classes, "--labeller", f"model:{SIGLIP}"]
-    demo += ["--model", arguments.model, "--clients", arguments.clients]
+    demo = ["fedbus", "demo", "--data", "photos", "--classes", classes, *options]
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as name:
         folder = Path(name)
         truth = lay_out(train, test, folder / "photos")
         first = seconds_of(demo, folder)
         correct(folder / "labels" / "photos.csv", truth)
         again = seconds_of(demo, folder)
-        plain = seconds_of(["benchmarks.labels.plain_script", "photos", arguments.model], folder)
-    shared = {"model": arguments.model, "clients": arguments.clients}
-    report("labels-first-time", ours=first, reference=plain, unit="s", goal="at most 0.6", **shared)
-    report("labels-again", ours=again, reference=first, unit="s", goal="at most 0.15", **shared)
+        plain = seconds_of(["benchmarks.labels.plain_script", "photos"], folder)
+    report("labels-first-time", ours=first, reference=plain, unit="s", goal="at most 0.5", options=options)
+    report("labels-again", ours=again, reference=first, unit="s", goal="at most 0.15", options=options)
 
 
 if __name__ == "__main__":

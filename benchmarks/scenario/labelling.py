@@ -1,12 +1,13 @@
 """Compare the labeller SigLIP with the same model in PyTorch: ``python -m benchmarks.scenario.labelling SHOP``.
 
 Both take turns on the same test photos, with one thread and without a cache. PyTorch computes in float32, and its
-logits become labels by the same rule. The last lines count the labels if only four of the classes are asked for.
+features become labels by the same rule. The last lines count the labels if only four of the classes are asked for.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 import tempfile
 import time
 from itertools import islice
@@ -19,14 +20,13 @@ from transformers import AutoModel, AutoProcessor
 
 from benchmarks.common import report
 from benchmarks.scenario import shop
+from benchmarks.scenario.judge import Floats
 from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.schemas.run_config import SIGLIP
-from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.labeller.siglip import Siglip
-from fedbus.agents.labeller.siglip_graph import Floats
-from fedbus.agents.labeller.zero_shot import ZeroShotClassifier, captions_of
-from fedbus.agents.runtime.feature_store import SharedFeatures
+from fedbus.agents.labeller.zero_shot import ZeroShotClassifier
+from fedbus.agents.runtime.feature_store import shared_features
 from fedbus.data.formats.part_names import TEST
 
 BATCH = 4
@@ -34,31 +34,29 @@ FEW_CLASSES = ("Apple", "Avocado", "Leek", "Onion")
 
 
 class InTorch:
-    """SigLIP as transformers runs it. The captions are embedded once."""
+    """SigLIP as transformers runs it."""
 
-    def __init__(self, classes: list[str]) -> None:
+    def __init__(self) -> None:
         self._processor = AutoProcessor.from_pretrained(SIGLIP)
         self._model = AutoModel.from_pretrained(SIGLIP, dtype=torch.float32)
-        captions = [caption.lower() for caption in captions_of(classes, {})]
-        tokens = self._processor(text=captions, padding="max_length", max_length=64, return_tensors="pt")
-        self._texts = torch.nn.functional.normalize(self._model.text_model(**tokens).pooler_output)
 
-    def logits(self, pictures: list[Image.Image]) -> Floats:
-        """Return the logits [n, captions]."""
+    def features(self, pictures: list[Image.Image]) -> Floats:
+        """Return the features [n, width]."""
         pixels = self._processor(images=pictures, return_tensors="pt")
-        images = torch.nn.functional.normalize(self._model.vision_model(**pixels).pooler_output)
-        return np.asarray(images @ self._texts.T * self._model.logit_scale.exp() + self._model.logit_bias)
+        return np.asarray(self._model.vision_model(**pixels).pooler_output)
 
 
 def classifier_for(model: Siglip, classes: list[str]) -> ZeroShotClassifier:
     """Return the labeller with its default settings."""
-    return ZeroShotClassifier(model, classes, LabellerSettings().min_probability, {}, traits_of(SIGLIP).glance)
+    return ZeroShotClassifier(model, classes, LabellerSettings().min_probability, {})
 
 
 def race(model: Siglip, classes: list[str], pictures: list[Image.Image], truth: list[str]) -> None:
     """Report the times, and how often the labels are the same."""
     classifier = classifier_for(model, classes)
-    reference = InTorch(classes)
+    reference = InTorch()
+    # This builds and opens the encoder.
+    classifier.classify([np.zeros((1, 1, 3), np.uint8)])
     torch.set_num_threads(1)
     ours: list[RawLabel] = []
     theirs: list[RawLabel] = []
@@ -68,7 +66,7 @@ def race(model: Siglip, classes: list[str], pictures: list[Image.Image], truth: 
         began = time.thread_time()
         ours += classifier.classify([np.asarray(picture) for picture in batch])
         changed = time.thread_time()
-        theirs += map(classifier.raw_label, reference.logits(batch))
+        theirs += classifier.raw_labels(reference.features(batch))
         our_s += changed - began
         their_s += time.thread_time() - changed
     is_same = [our == their for our, their in zip(ours, theirs, strict=True) if not their.failure]
@@ -110,7 +108,9 @@ def main() -> None:
     pictures = [Image.open(photo).convert("RGB") for photo in chosen]
     truth = list(chosen.values())
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder:
-        model = Siglip(SIGLIP, SharedFeatures(Path(folder, "empty.sqlite")))
+        # The downloaded model stays where it is, because the hub's client has read this variable already.
+        os.environ["XDG_CACHE_HOME"] = folder
+        model = Siglip(SIGLIP, shared_features())
         race(model, sorted(set(photos.values())), pictures, truth)
         count_with_few_classes(model, pictures, truth)
 

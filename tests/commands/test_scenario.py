@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.bus.schemas.values import MAX_CLASS_NAME
 from tests.commands.conftest import ROOT
 from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos
@@ -89,7 +88,9 @@ def test_classes_reach_the_demo_as_typed_and_choose_siglip(tmp_path: Path) -> No
     code, said = make_scenario(*variables, XDG_CACHE_HOME=str(tmp_path / "cache"))
     assert code != 0, "the unknown option stops the demo before any download"
     assert "SigLIP 2 (1.5 GB)" in said
-    assert shlex.join(["--labeller", f"model:{SIGLIP}", "--classes", classes, "--clients"]) in said
+    assert shlex.join(["--classes", classes, "--clients"]) in said
+    assert "ViT-base" not in said
+    assert "--model" not in said
 
 
 @pytest.mark.parametrize(("target", "has_tools"), [("setup-export", False), ("setup-dev", True)])

@@ -86,7 +86,7 @@ def typed_classes(text: str) -> DescribedClasses | None:
 
 def _for_own_classes(chosen: Mapping[str, str]) -> PhotoChoices:
     labellers = (f"{_CLASSIFIER}{SIGLIP}", "openai")
-    models = (DEFAULT_MODEL, _SMALL_ENCODER)
+    models = (SIGLIP, _SMALL_ENCODER, DEFAULT_MODEL)
     labeller = chosen[LABELLER_OPTION] or labellers[0]
     model = chosen[MODEL_OPTION] or models[0]
     if labeller == TRUTH:

@@ -61,6 +61,9 @@ async def _new_memory(
 ) -> HeadMemory:
     dataset = RunDataset.model_validate_json(await objects.get(started.dataset))
     trusted = await objects.get(dataset.trusted) if dataset.trusted else None
+    if trusted is None and not isinstance(manifest.model, TextClassifierSpec):
+        # There is nothing to encode, and fetching the encoder would take a second.
+        return HeadMemory.first(shape, None)
     # Fetch only the tokenizer, and the files of the engine that this machine chooses.
     roles = {*choose(offered=manifest.offered).files(manifest), TOKENIZER}
     with temporary_folder("model") as folder:

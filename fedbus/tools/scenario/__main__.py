@@ -9,7 +9,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
+from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.core.schemas.spelling import as_options
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -31,18 +31,26 @@ def demo_arguments(words: Sequence[str]) -> list[str]:
     """Get the photos that this program's arguments ask for, and return the arguments of ``fedbus``."""
     given, further = _parse(words)
     size = _size(given)
-    labeller = given.labeller or f"model:{SIGLIP if given.classes else CONVNEXT}"
+    model = given.model
+    labeller = given.labeller
+    # With own classes, the demo has defaults for both.
+    if not given.classes:
+        model = model or DEFAULT_MODEL
+        labeller = labeller or f"model:{CONVNEXT}"
     if labeller == "openai":
         check_provider(labeller, LabellerSettings())
     if given.from_folder:
-        classes = given_classes(given.classes, Path()).names if given.classes else _classes_of(given.model)
+        classes = given_classes(given.classes, Path()).names if given.classes else _classes_of(model)
         photos, size = own_photos(Path(given.from_folder), size, classes, are_own_classes=bool(given.classes))
     elif given.classes:
         raise WrongUsageError("your own classes need your own photos", hint="add PHOTOS=folder")
     else:
         photos = example_photos(size.trained + size.held_out)
 
-    command = ["demo", "--model", given.model, "--data", str(photos), "--labeller", labeller]
+    command = ["demo", "--model", model] if model else ["demo"]
+    command += ["--data", str(photos)]
+    if labeller:
+        command += ["--labeller", labeller]
     for entry in given.classes:
         command += ["--classes", entry]
     if size.users:
@@ -56,7 +64,7 @@ def _parse(words: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
     parser.add_argument("--from-folder", default="", help="folder of photos; default: example photos")
     parser.add_argument("--classes", action="append", default=[], help="names with commas between them, or a file")
-    parser.add_argument("--model", default=DEFAULT_MODEL)
+    parser.add_argument("--model", default="")
     parser.add_argument("--labeller", default="")
     parser.add_argument("--users", type=int)
     parser.add_argument("--examples", "--images", type=int)

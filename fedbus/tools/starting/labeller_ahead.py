@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, suppress
 from itertools import islice
 from pathlib import Path
+from subprocess import Popen
 
 import numpy as np
 from numpy.typing import NDArray
@@ -33,16 +34,19 @@ from fedbus.tools.system.side_programs import unwatched_side_program
 
 
 class LabellingAhead(Frozen):
-    """The work of the second process. Without ``classes``, those of the trained ``model`` apply."""
+    """The work of the second process. Without ``classes``, those of the trained ``model`` apply.
 
-    photos: Path
+    Without ``photos``, it only starts the labeller, which embeds the names of the classes.
+    """
+
+    photos: Path | None
     model: str
     labelling: LabellingSpec
     classes: tuple[str, ...]
     descriptions: dict[str, str]
 
 
-def labelling_ahead(job: LabellingAhead) -> AbstractContextManager[None]:
+def labelling_ahead(job: LabellingAhead) -> AbstractContextManager[Popen[bytes]]:
     """Run the second process until the block ends."""
     # Otherwise, the idle threads of torch in the build would spin, and take the time of that process.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
@@ -50,9 +54,8 @@ def labelling_ahead(job: LabellingAhead) -> AbstractContextManager[None]:
 
 
 async def _label(job: LabellingAhead) -> None:
-    expected = _input_of(job.model)
-    classes = job.classes or expected.classes
-    images = _images(job.photos, expected)
+    classes = job.classes or _input_of(job.model).classes
+    images = _images(job.photos, _input_of(job.model)) if job.photos else iter(())
     idle_cores = max(1, available_cores() - 1)
     async with model_labeller(classes, job.labelling, LabellerSettings(), descriptions=job.descriptions) as labeller:
         while group := list(islice(images, idle_cores)):

@@ -1,4 +1,4 @@
-"""Check a request to learn the operator's own classes from unlabelled photos."""
+"""Complete and check a request to learn the operator's own classes from unlabelled photos."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.class_names import as_given, lookup_key
 from fedbus.data.errors import ClassNamesError, PreparationError
 from fedbus.data.wording import quoted
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.starting.fit_run import names_fit
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.starting.raw_sources import is_raw, may_have_photos
@@ -65,8 +64,19 @@ def _with_plain_blanks(name: str) -> str:
     return " ".join(name.split())
 
 
+def with_teacher_and_student(request: RunRequest) -> RunRequest:
+    """Make SigLIP 2 the default labeller and the default model of a request that names classes."""
+    if fields.CLASSES not in request.draft:
+        return request
+    if request.draft.written(fields.LABELLER) is None:
+        request = request.changed(fields.LABELLER.to("model")).with_defaults(fields.LABEL_MODEL.to(SIGLIP))
+    if request.draft.written(fields.MODEL) is None and not names_fit(request):
+        request = request.changed(fields.MODEL.to(SIGLIP))
+    return request
+
+
 def check_own_classes(request: RunRequest) -> None:
-    """Raise FedbusError if a request names classes, but lacks photos, a pretrained model or a labeller."""
+    """Raise FedbusError if a request names classes, but lacks photos, or rules out a pretrained model or a labeller."""
     if own_classes(request) is None:
         return
     _check_photos(request.source(fields.DATA))
@@ -74,20 +84,17 @@ def check_own_classes(request: RunRequest) -> None:
         if request.source(field):
             raise WrongUsageError(
                 f"`sources.classes` gives a pretrained model a new head, and `{field.key}` has its classes already",
-                hint=f"replace it by a model, such as `sources.model={DEFAULT_MODEL}`",
+                hint="leave out one of them",
             )
     held_out = request.source(fields.HELD_OUT)
     if held_out:
         _check_photos(held_out, fields.HELD_OUT.key)
-    missing = {}
-    if request.pretrained_model is None or names_fit(request):
-        missing["a pretrained model"] = f"`sources.model={DEFAULT_MODEL}`"
-    if request.draft.written(fields.LABELLER) in (None, "truth"):
-        missing["a labeller"] = f"`labelling.provider=model:{SIGLIP}`"
-    if missing:
+    if names_fit(request):
+        raise WrongUsageError("`sources.classes` needs a pretrained model", hint="leave `sources.model` out")
+    if request.draft.written(fields.LABELLER) == "truth":
         raise WrongUsageError(
-            f"`sources.classes` needs {' and '.join(missing)}",
-            hint=f"add {' '.join(missing.values())}; to learn the names of the photos' folders, leave the classes out",
+            "`sources.classes` needs a labeller",
+            hint="leave `labelling.provider` out; to learn the names of the photos' folders, leave the classes out",
         )
 
 

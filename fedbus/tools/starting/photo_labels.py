@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from fedbus.agents.core.labels.image_size import small_images_warning
-from fedbus.agents.core.schemas.run_config import CONVNEXT, OWN_LABELLER, SIGLIP, LabellingSpec
+from fedbus.agents.core.schemas.run_config import CONVNEXT, OWN_LABELLER, LabellingSpec
 from fedbus.agents.labeller.label_images import label_dataset, measure_labeller, why_unlabelled
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -40,8 +40,7 @@ def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
         raise PreparationError(
             f"the photos of {dataset.name} have no labels",
             hint=f"use a folder for each class, or both `sources.model={DEFAULT_MODEL}` and "
-            f"`labelling.provider=model:{CONVNEXT}`; for classes that ImageNet lacks, add `sources.classes`, and use "
-            f"`labelling.provider=model:{SIGLIP}`",
+            f"`labelling.provider=model:{CONVNEXT}`; or name your own classes with `sources.classes`",
         )
 
 
@@ -62,7 +61,7 @@ def download_labeller(labelling: LabellingSpec, listener: PreparationListener) -
     if labelling.provider != "model":
         return
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
-    # Imported here, because it needs the packages that were just checked.
+    # Imported here, because the client of the hub loads slowly.
     from fedbus.artifacts.sources.hub import download_weights
 
     with listener.building() as stage:

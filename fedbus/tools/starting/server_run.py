@@ -16,7 +16,7 @@ from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.code_run import read_code, with_code
 from fedbus.tools.starting.fit_run import names_fit, with_task_type
 from fedbus.tools.starting.new_head import with_head_strategy
-from fedbus.tools.starting.own_classes import check_own_classes
+from fedbus.tools.starting.own_classes import check_own_classes, with_teacher_and_student
 from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.recommended import recommended_for_demo, recommended_settings
@@ -37,6 +37,7 @@ class RunOnServer(RunKind):
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after converting raw files into datasets and building a model if the request needs that."""
         request, code = read_code(request)
+        request = with_teacher_and_student(request)
         check_sources(request)
         has_own_classes = fields.CLASSES in request.draft
 

@@ -44,8 +44,8 @@ async def side_program(
 
 
 @contextmanager
-def unwatched_side_program(module: str, request: str) -> Iterator[None]:
-    """Run the process for a caller without an event loop. Its output and its errors are discarded."""
+def unwatched_side_program(module: str, request: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Yield the process for a caller without an event loop. Its output and its errors are discarded."""
     quiet = subprocess.DEVNULL
     # With a pipe, a long request would block the caller until the process has done its imports.
     with tempfile.TemporaryFile() as file:
@@ -55,7 +55,7 @@ def unwatched_side_program(module: str, request: str) -> Iterator[None]:
     with process:
         try:
             _lower_priority(process.pid)
-            yield
+            yield process
         finally:
             process.kill()
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack, nullcontext, suppress
 from pathlib import Path
+from subprocess import Popen
 from typing import Annotated, Any
 
 import typer
@@ -37,6 +38,7 @@ from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, demo_fol
 from fedbus.tools.cli.demo.demo_outputs import export_round, keep_for_export, record_demo, written_models
 from fedbus.tools.cli.demo.demo_summary import closing_lines
 from fedbus.tools.cli.demo.expected_time import expected_time
+from fedbus.tools.cli.demo.one_pass import Wait, has_one_pass, passing_photos
 from fedbus.tools.cli.server.clients_option import given_clients
 from fedbus.tools.cli.server.started_clients import StartedClients
 from fedbus.tools.cli.shared.console import console, errors, print_notice, print_warnings
@@ -55,9 +57,10 @@ from fedbus.tools.run_control.run_lookup import CONNECT_S, DATA_FOLDER, RECORDIN
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.run_control.stored_sources import store_sources
 from fedbus.tools.starting.held_out_features import computing_features
 from fedbus.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
-from fedbus.tools.starting.own_classes import own_classes
+from fedbus.tools.starting.own_classes import own_classes, with_teacher_and_student
 from fedbus.tools.starting.photo_labels import download_labeller
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.raw_sources import is_raw
@@ -87,7 +90,8 @@ def demo(
         typer.Option(
             "--clients",
             help="Clients to start, such as native:2 or browser:1,native:1. Default: browser:2 if Chromium is "
-            "installed (browser:1 with --model), else native:2.",
+            "installed (browser:1 with --model), else native:2. Also native:2 with --classes, if the labeller "
+            "is the model.",
         ),
     ] = "",
     out: Annotated[
@@ -105,16 +109,22 @@ def demo(
     This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, the same command
     continues.
     """
-    request = request_of(options, conventions=DEMO)
+    request = with_teacher_and_student(request_of(options, conventions=DEMO))
     data = options["data"]
-    model = options["model"]
+    model = request.pretrained_model
     check_sources(request)
     if data is not None and not data.exists():
         raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
     labelling = check_labeller(request.draft)
-    # --model names a pretrained model. Each tab would hold a copy of it, so a single tab trains, with all cores.
-    browsers = 1 if model else 2
-    mix = given_clients(clients) if clients else default_clients(browsers)
+    is_one_pass = has_one_pass(request, labelling)
+    if clients:
+        mix = given_clients(clients)
+    elif is_one_pass:
+        # Native clients find the labeller's features in the cache. A tab would compute them again.
+        mix = ClientMix(native=2)
+    else:
+        # Each tab would hold a copy of a pretrained model, so a single tab trains, with all cores.
+        mix = default_clients(browsers=1 if model else 2)
     if model and mix == ClientMix(browser=1):
         threads = threads or available_cores()
     if mix.browser:
@@ -139,21 +149,29 @@ def demo(
             follows_review = any(true.is_reviewed for true in prepared.files.true_labels)
             if continues or follows_review:
                 return
-            if expected := expected_time(prepared.config, prepared.files, mix, labels_held_out=labels_held_out):
+            if expected := expected_time(
+                prepared.config, prepared.files, mix, labels_held_out=labels_held_out, is_one_pass=is_one_pass
+            ):
                 _print(expected)
 
         def before_labels(prepared: PreparedRun) -> None:
             announce(prepared)
+            if ahead and is_one_pass:
+                # Otherwise this process would embed the same class names.
+                with busy_with("reading the names of the classes"):
+                    ahead.wait()
             if model and labelling.provider == _REMOTE_LABELLER:
                 during_labels.enter_context(computing_features(prepared.files))
 
-        until_start.enter_context(_labelling_ahead(request, labelling))
+        ahead = until_start.enter_context(_labelling_ahead(request, labelling))
         with ExitStack() as during_labels:
             prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
         config = prepared.config
         sources = prepared.files
         # Find errors in the data before anything is started. ``start_run`` hashes the model's large files.
-        read_sources(config, sources, verify_model=False)
+        read = read_sources(config, sources, verify_model=False)
+        passes = passing_photos(read, labelling) if is_one_pass else nullcontext()
+        del read
         if not continues:
             remove_earlier_logs(out)
         work = _demo(
@@ -165,6 +183,7 @@ def demo(
             threads=threads,
             port=port,
             is_pretrained=bool(model),
+            passes=passes,
             on_started=until_start.close,
         )
         status = asyncio.run(until_interrupted(work))
@@ -179,7 +198,7 @@ def demo(
         raise typer.Exit(1)
 
 
-def _labelling_ahead(request: RunRequest, labelling: LabellingSpec) -> AbstractContextManager[None]:
+def _labelling_ahead(request: RunRequest, labelling: LabellingSpec) -> AbstractContextManager[Popen[bytes] | None]:
     """Label photos during a block, if the request needs a build, and has a labeller that starts quickly."""
     photos = request.source(fields.DATA)
     model = request.pretrained_model
@@ -190,7 +209,12 @@ def _labelling_ahead(request: RunRequest, labelling: LabellingSpec) -> AbstractC
     download_labeller(labelling, TerminalListener())
     classes = own_classes(request) or DescribedClasses(())
     job = LabellingAhead(
-        photos=photos, model=model, labelling=labelling, classes=classes.names, descriptions=dict(classes.descriptions)
+        # A labeller with the model's own encoder would have to wait for the build.
+        photos=None if has_one_pass(request, labelling) else photos,
+        model=model,
+        labelling=labelling,
+        classes=classes.names,
+        descriptions=dict(classes.descriptions),
     )
     return labelling_ahead(job)
 
@@ -216,6 +240,7 @@ async def _demo(
     threads: int | None,
     port: int,
     is_pretrained: bool,
+    passes: AbstractAsyncContextManager[Wait | None],
     on_started: Callable[[], None],
 ) -> str:
     """Run the demo and return the run's final status."""
@@ -223,12 +248,15 @@ async def _demo(
     _print(f"{run}: starting broker and agents; their logs are in {logs}")
     # The folder keeps the logins and tokens, so that a tab that stayed open during an interruption can continue.
     saved_connection = shared_connection(out / STATE_FOLDER)
-    async with running_system(out / STATE_FOLDER, logs, gateway_port=port, agreed=saved_connection) as system:
+    async with (
+        passes as finish_passes,
+        running_system(out / STATE_FOLDER, logs, gateway_port=port, agreed=saved_connection) as system,
+    ):
         console.print(f"clients {mix}; dashboard: {system.connection.page(f'runs/{run}')}", soft_wrap=True)
         system.start_clients(mix, threads=threads)
         started_clients = StartedClients(mix, logs, none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
-            started = await _start_once(bus, run, config, sources)
+            started = await _start_once(bus, run, config, sources, finish_passes)
             on_started()
             # Erase the live display at the end, so that the summary stands out.
             with run_display(run, stays=False) as display:
@@ -252,14 +280,20 @@ async def _demo(
     return finished.status
 
 
-async def _start_once(bus: Bus, run: str, config: RunConfig, sources: RunSources) -> RunStarted:
+async def _start_once(
+    bus: Bus, run: str, config: RunConfig, sources: RunSources, finish_passes: Wait | None
+) -> RunStarted:
     """Start the run and its first round, unless that happened before an interruption."""
     stored = await bus.find(events_of_type(RunStarted.TYPE, run))
     if stored is not None and isinstance(stored.event.data, RunStarted):
         started = stored.event.data
     else:
         with busy_with("storing data and model"):
-            started = await start_run(bus, run, config, sources)
+            objects = await store_sources(bus, config, sources)
+        if finish_passes:
+            # The run's labeller would begin with the same photos.
+            await finish_passes()
+        started = await start_run(bus, run, config, objects)
     request = RoundStarted(run=run, round=1, while_labelling=config.labelling.provider == _REMOTE_LABELLER)
     if starts_early(config, request):
         _print("the demo trains the first users while the others are being labelled")

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.artifacts.manifest import ENCODER_KEY, ENCODER_PREFIX, VIT_PREFIX, ArtifactManifest, load_manifest
 from fedbus.data.dataset import load_dataset
 from fedbus.data.true_classes import classes_of_folders
-from fedbus.tools.cli.demo.machine_pace import PRODUCT_SIDE, Pace, measure_pace
+from fedbus.tools.cli.demo.machine_pace import PRODUCT_SIDE, Pace, measure_pace, pace_without_passes
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.views.pace import about
@@ -50,6 +50,7 @@ class Workload(NamedTuple):
         held_out: the number of examples on which models are scored.
         labels_held_out: whether the labeller gets these too.
         kernel_multiplications: those of one pass, or 0 if browsers have no kernels for the model.
+        is_one_pass: whether the labeller leaves the model's features in the cache of native processes.
     """
 
     examples: int
@@ -57,14 +58,18 @@ class Workload(NamedTuple):
     labels_held_out: bool
     classes: int
     kernel_multiplications: int
+    is_one_pass: bool = False
 
 
-def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, labels_held_out: bool) -> str:
+def expected_time(
+    config: RunConfig, sources: RunSources, mix: ClientMix, *, labels_held_out: bool, is_one_pass: bool
+) -> str:
     """Return a sentence about the time of the run and of its steps, or an empty text if it is short or unknown.
 
     Args:
         mix: the numbers of browser and native clients that the demo starts on this machine.
         labels_held_out: whether the held-out examples still have to go to the labeller.
+        is_one_pass: see ``Workload``.
     """
     manifest = load_manifest(sources.artifacts, verify=False)
     has_no_clients = mix == ClientMix()
@@ -81,8 +86,12 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
         labels_held_out=labels_held_out,
         classes=len(manifest.model.classes),
         kernel_multiplications=_kernel_multiplications(manifest),
+        is_one_pass=is_one_pass,
     )
-    parts = seconds_of_steps(config, work, mix, measure_pace(manifest, sources.artifacts))
+    # Opening the model only for the estimate would take a second.
+    has_passes = not is_one_pass or _client_passes(config, work, mix)
+    pace = measure_pace(manifest, sources.artifacts) if has_passes else pace_without_passes()
+    parts = seconds_of_steps(config, work, mix, pace)
     if sum(parts.values()) - parts[_START_AND_REPORT] < SHORTEST_S:
         return ""
     return _sentence(parts, config, mix)
@@ -90,14 +99,15 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
 
 def seconds_of_steps(config: RunConfig, work: Workload, mix: ClientMix, pace: Pace) -> dict[str, float]:
     """Return the expected seconds of each step of a run, by the step's name."""
-    all_passes_s = _client_passes(config, work) * _client_pass_s(work, mix, pace)
+    all_passes_s = _client_passes(config, work, mix) * _client_pass_s(work, mix, pace)
     tasks_s = config.selected_users * TASK_PRODUCTS * pace.product_s
     first_share = config.selected_users / config.users
     # Users whom round 1 leaves out have their passes later.
     later_share = min(1 - first_share, first_share * (config.rounds - 1))
+    scored = 0 if work.is_one_pass else work.held_out
     return {
         "labelling": _label_products(config, work) * pace.product_s / pace.cores,
-        "scoring": work.held_out * pace.pass_s / pace.cores,
+        "scoring": scored * pace.pass_s / pace.cores,
         "round 1": first_share * all_passes_s + tasks_s,
         "the other rounds": later_share * all_passes_s + (config.rounds - 1) * tasks_s,
         _START_AND_REPORT: START_AND_REPORT_PRODUCTS * pace.product_s,
@@ -113,10 +123,12 @@ def _label_products(config: RunConfig, work: Workload) -> float:
     return photos * CLASSIFIER_PRODUCTS
 
 
-def _client_passes(config: RunConfig, work: Workload) -> float:
+def _client_passes(config: RunConfig, work: Workload, mix: ClientMix) -> float:
     """Return the number of passes for the examples of all users, and for their copies."""
     labelled = work.examples * (LABELLED_SHARE if config.labelling.provider == "model" else 1)
     originals = labelled if config.skips_unlabelled else work.examples
+    if work.is_one_pass and not mix.browser:
+        originals = 0
     copies = labelled * WRONG_SHARE * config.steps.augmentations
     # Clients may skip patches of each copy, which saves time in proportion.
     return originals + copies / SHORTCUTS[config.training.corrections].thinning

@@ -33,23 +33,28 @@ class Pace(NamedTuple):
     product_s: float
 
 
+def pace_without_passes() -> Pace:
+    """Return the speed of this machine while all its cores compute, with 0 for the time of a pass."""
+    cores = available_cores()
+    with ThreadPoolExecutor(cores) as pool:
+        return Pace(cores, 0.0, fmean(pool.map(_seconds_of, [_product] * cores)))
+
+
 def measure_pace(manifest: ArtifactManifest, folder: Path) -> Pace:
     """Return the speed of this machine while all its cores compute, for the artifacts in a folder."""
-    cores = available_cores()
-    matrix = np.ones((PRODUCT_SIDE, PRODUCT_SIDE), np.float32)
-
-    def product() -> object:
-        # Unlike BLAS, einsum has one thread and 128-bit vectors on every processor, as WebAssembly does.
-        return np.einsum("ik,jk", matrix, matrix)
-
-    with ThreadPoolExecutor(cores) as pool:
-        product_s = fmean(pool.map(_seconds_of, [product] * cores))
+    pace = pace_without_passes()
     # Cores may share their arithmetic units or their power. A pass on each would need a copy of the model for each.
-    crowding = max(1.0, product_s / _seconds_of(product))
+    crowding = max(1.0, pace.product_s / _seconds_of(_product))
     engine = open_engine(manifest, artifact_paths(manifest, folder))
     example = np.ones((1, *manifest.model.input_shape), np.float32)
     pass_s = _seconds_of(lambda: engine.features(example))
-    return Pace(cores, pass_s * crowding, product_s)
+    return pace._replace(pass_s=pass_s * crowding)
+
+
+def _product() -> object:
+    matrix = np.ones((PRODUCT_SIDE, PRODUCT_SIDE), np.float32)
+    # Unlike BLAS, einsum has one thread and 128-bit vectors on every processor, as WebAssembly does.
+    return np.einsum("ik,jk", matrix, matrix)
 
 
 def _seconds_of(work: Callable[[], object]) -> float:

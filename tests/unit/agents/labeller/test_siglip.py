@@ -34,7 +34,8 @@ def test_siglip_agrees_with_transformers_and_labels_only_photos_of_the_classes()
         model = Siglip(SIGLIP, shared_features())
         embedded = model.embed_texts(captions)
         np.testing.assert_allclose(embedded, expected.text_embeds.numpy(), atol=1e-4)
-        logits = model.logits(model.embed_image(officer), embedded)
+        (features,) = model.image_features([np.asarray(officer)])
+        logits = model.scale * embedded @ features / np.linalg.norm(features) + model.bias
         np.testing.assert_allclose(logits, expected.logits_per_image[0].numpy(), atol=1)
 
         described = open_classifier(SIGLIP, classes, 0.4, descriptions)
@@ -43,51 +44,51 @@ def test_siglip_agrees_with_transformers_and_labels_only_photos_of_the_classes()
         without_her = open_classifier(SIGLIP, classes[:2], 0.4)
         assert without_her.classify([np.asarray(officer)])[0].failure == "unknown"
         with pytest.raises(LabelModelError, match="reads 64 tokens"):
-            model.embed_texts(["onion " * 64])
+            open_classifier(SIGLIP, ("leek", "onion " * 64), 0.4)
 
 
 class GivenLogits:
-    version = "1"
+    """Its captions are the axes, and an image is its logits for leek, onion and a broad name."""
 
-    def __init__(self, at_a_glance=()):
-        self.at_a_glance = at_a_glance
+    version = "1"
+    scale = 100.0
+    bias = -10.0
 
     def embed_texts(self, texts):
-        return texts
+        return np.eye(4, dtype=np.float32)[np.minimum(np.arange(len(texts)), 2)]
 
-    def embed_image(self, picture, lines=None):
-        return np.array(self.at_a_glance if lines else [-9, 0, -9])
-
-    def logits(self, image, texts):
-        return image
+    def image_features(self, images):
+        cosines = (np.array(images) - self.bias) / self.scale
+        return 7 * np.column_stack([cosines, np.sqrt(1 - np.square(cosines).sum(axis=1))])
 
 
 @pytest.mark.parametrize(
-    ("at_a_glance", "expected"),
+    ("logits", "expected"),
     [
-        # The logits are those of leek, onion and a broad name.
         ([0, -2, -9], RawLabel("leek", "")),
         ([-8, -9, -9], RawLabel("leek", "unknown")),
         ([-4.5, -9, -9], RawLabel("leek", "")),
         ([-5.5, -9, -1], RawLabel("leek", "unknown")),
         ([-2.5, -9, -1], RawLabel("leek", "")),
-        ([0, -0.5, -9], RawLabel("onion", "")),
-        ([-6, -9, -9], RawLabel("onion", "")),
+        # Neither class has 40 %, but both together have.
+        ([-6.1, -6, -9], RawLabel("onion", "")),
     ],
 )
-def test_a_clear_glance_decides_and_an_unclear_one_is_followed_by_a_full_pass(at_a_glance, expected):
-    classifier = ZeroShotClassifier(GivenLogits(at_a_glance), ("leek", "onion"), 0.4, {}, glance=(0, 1))
-    assert classifier.classify([np.zeros((4, 4, 3), np.uint8)]) == [expected]
+def test_only_a_photo_of_no_class_stays_without_a_label(logits, expected):
+    (raw_label,) = ZeroShotClassifier(GivenLogits(), ("leek", "onion"), 0.4, {}).classify([logits])
+    assert raw_label == expected
+    assert len(raw_label.probabilities) == 2
+    assert np.linalg.norm(np.frombuffer(raw_label.embedding, "<f2")) == pytest.approx(1, abs=1e-3)
 
 
 def test_the_class_for_everything_else_gets_the_photos_that_fit_no_caption():
-    classifier = ZeroShotClassifier(GivenLogits([-9, -9, -1]), ("leek", "other", "onion"), 0.4, {}, glance=(0, 1))
-    (raw_label,) = classifier.classify([np.zeros((4, 4, 3), np.uint8)])
+    classifier = ZeroShotClassifier(GivenLogits(), ("leek", "other", "onion"), 0.4, {})
+    (raw_label,) = classifier.classify([[-9, -9, -1]])
     assert raw_label == RawLabel("other", "")
     assert dict(raw_label.probabilities) == pytest.approx({"other": 0.987, "leek": 0.007, "onion": 0.007}, abs=1e-3)
 
 
 def test_another_description_or_limit_outdates_the_cached_labels():
     settings = [(0.4, {}), (0.5, {}), (0.4, {"leek": "long and green"})]
-    versions = {ZeroShotClassifier(GivenLogits(), ("leek", "onion"), *each, None).version for each in settings}
+    versions = {ZeroShotClassifier(GivenLogits(), ("leek", "onion"), *each).version for each in settings}
     assert len(versions) == len(settings)

@@ -72,7 +72,7 @@ def test_an_impossible_choice_becomes_a_question(
 
 def test_own_classes_get_a_labeller_that_reads_their_names() -> None:
     photos = choose(("cat", "dog"), {MODEL_OPTION: "", LABELLER_OPTION: "", CLASSES_OPTION: "leek, onion"})
-    assert (photos.model, photos.labeller) == (DEFAULT_MODEL, f"model:{SIGLIP}")
+    assert (photos.model, photos.labeller) == (SIGLIP, f"model:{SIGLIP}")
 
 
 def test_typed_classes_cannot_name_a_file_of_the_gateway(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -14,8 +15,11 @@ import typer
 from PIL import Image
 
 import fedbus
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.events import ImagesLabelled
+from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.artifacts.engines.step import StepEngine
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.dataset import MANIFEST_NAME, write_manifest
 from fedbus.data.errors import ClassNamesError
@@ -28,12 +32,14 @@ from fedbus.tools.experiments.sides import both_sides
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.run_control.data_defaults import partition_of_all
 from fedbus.tools.run_control.manifest_cache import manifest_in
+from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from fedbus.tools.starting.listener import PreparationListener
-from fedbus.tools.starting.own_classes import checked_for_labeller
+from fedbus.tools.starting.own_classes import checked_for_labeller, with_teacher_and_student
 from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.raw_sources import prepare_raw
 from fedbus.tools.starting.request import RUN_FILE, RunRequest
+from tests.conftest import BuiltOnce
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
 STONE = 128
@@ -103,6 +109,46 @@ def test_described_classes_are_learned_in_one_round(shop: Path, server: LabelSer
     assert all("long and green" in json.dumps(sent) for sent in server.requests)
     assert run.replay().differences == []
     assert any("onion" in warning for warning in run.report().warnings)
+
+
+@pytest.fixture
+def siglip(built_once: BuiltOnce, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return the folder of a tiny SigLIP with a tokenizer, and empty all caches."""
+    from tokenizers import Tokenizer, models, pre_tokenizers
+
+    from tests.support.small_encoders import small_encoder
+
+    folder = shutil.copytree(small_encoder(built_once, "siglip")[0], tmp_path / "siglip")
+    tokenizer = Tokenizer(models.WordLevel({"<pad>": 0, "?": 1, "apple": 2, "leek": 3}, unk_token="?"))
+    tokenizer.pre_tokenizer = pre_tokenizers.Whitespace()
+    tokenizer.save(str(folder / "tokenizer.json"))
+    (folder / "tokenizer_config.json").write_text('{"pad_token": "<pad>"}')
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setenv("FEDBUS_LABELLER_CACHE", str(tmp_path / "labels.sqlite"))
+    monkeypatch.setenv("FEDBUS_LABELLER_MIN_PROBABILITY", "0")
+    return folder
+
+
+@pytest.mark.large
+def test_teacher_and_student_build_one_encoder_and_pass_each_photo_once(
+    shop: Path, siglip: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    classes = ("apple", "leek")
+    # A build checks its result with passes of its own.
+    build_pretrained(str(siglip), classes)
+    passes: list[int] = []
+    features = StepEngine.features
+
+    def counted(engine: StepEngine, inputs: Any) -> Any:
+        passes.append(len(inputs))
+        return features(engine, inputs)
+
+    monkeypatch.setattr(StepEngine, "features", counted)
+    labelling: Any = {"provider": f"model:{siglip}"}
+    run = fedbus.simulate(data=shop / "photos", model=siglip, classes=classes, labelling=labelling, workers=1)
+    assert run.view.evaluations[1].updated.accuracy is not None
+    assert sum(passes) == 12 + 4
+    assert len({file.stat().st_ino for file in tmp_path.glob("cache/fedbus/models/*/prefix.onnx")}) == 1
 
 
 @pytest.mark.large
@@ -217,8 +263,7 @@ def test_the_classes_of_a_model_settle_an_unclear_layout(shop: Path, server: Lab
 @pytest.mark.parametrize(
     ("sources", "settings", "problem"),
     [
-        ({"model": None}, {}, "add `sources.model=google/vit"),
-        ({}, {"labelling": {}}, "add `labelling.provider=model:google/siglip2"),
+        ({}, {"labelling": {"provider": "truth"}}, "needs a labeller"),
         ({"data": None}, {}, "add `sources.data=FOLDER`"),
         ({"data": DEFAULT_USERS_DATA}, {}, "prepared dataset"),
         ({"held_out": DEFAULT_USERS_DATA}, {}, "`sources.held_out=FOLDER`"),
@@ -235,6 +280,21 @@ def test_a_wrong_combination_is_refused_before_any_work(
 ) -> None:
     with pytest.raises(fedbus.FedbusError, match=problem):
         RunPreparer(PreparationListener(pytest.fail)).prepare(request(shop, sources, **settings))
+
+
+@pytest.mark.parametrize(
+    ("model", "labelling", "expected"),
+    [
+        (None, {}, (SIGLIP, "model", SIGLIP)),
+        ("small", {}, ("small", "model", SIGLIP)),
+        (None, OPENAI, (SIGLIP, "openai", None)),
+    ],
+)
+def test_siglip_is_the_default_of_teacher_and_student(
+    shop: Path, model: str | None, labelling: dict[str, str], expected: tuple[str | None, ...]
+) -> None:
+    draft = with_teacher_and_student(request(shop, {"model": model}, labelling=labelling)).draft
+    assert (draft.get(fields.MODEL), draft.get(fields.LABELLER), draft.get(fields.LABEL_MODEL)) == expected
 
 
 @pytest.mark.parametrize("total", [1, 7, 39, 211, 419, 1_777])

@@ -42,3 +42,13 @@ def test_class_sums_cost_one_pass_for_each_photo(fraction: float) -> None:
     steps = seconds_of_steps(sums, WORK, NATIVE, Pace(cores=1, pass_s=1, product_s=0))
     assert steps["round 1"] == fraction * WORK.examples
     assert sum(steps.values()) == WORK.examples + WORK.held_out
+
+
+def test_with_one_pass_only_a_browser_runs_the_model_again() -> None:
+    sums = with_one_pass(config(SIGLIP, strategy="class-sums"))
+    work = WORK._replace(is_one_pass=True, kernel_multiplications=0)
+    only_passes = Pace(cores=1, pass_s=1, product_s=0)
+    assert not any(seconds_of_steps(sums, work, NATIVE, only_passes).values())
+    assert [step for step, seconds in seconds_of_steps(sums, work, BROWSER, only_passes).items() if seconds] == [
+        "round 1"
+    ]

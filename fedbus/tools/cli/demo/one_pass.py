@@ -1,0 +1,58 @@
+"""Pass the users' photos through the encoder while the demo starts, if teacher and student share that encoder.
+
+These passes are nearly all the work of such a run, and the start alone would leave cores idle. They fill the caches of
+labels and of features, so that labeller, clients and evaluator never open the encoder.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+
+import numpy as np
+
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.labeller.providers import model_labeller
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.artifacts.class_texts import class_descriptions
+from fedbus.bus.process.tasks import background
+from fedbus.tools.cli.shared.progress_bar import progress_bar
+from fedbus.tools.run_control.run_data import ReadSources
+from fedbus.tools.starting.request import RunRequest
+
+Wait = Callable[[], Awaitable[None]]
+_REFRESH_S = 0.5
+
+
+def has_one_pass(request: RunRequest, labelling: LabellingSpec) -> bool:
+    """Return whether the model that finds a request's own classes is also the backbone that learns them."""
+    is_same_model = labelling.provider == "model" and labelling.model == request.draft.get(fields.MODEL)
+    return is_same_model and fields.CLASSES in request.draft
+
+
+@asynccontextmanager
+async def passing_photos(data: ReadSources, labelling: LabellingSpec) -> AsyncIterator[Wait]:
+    """Label the users' photos during the block. Yield a function that waits for the last, and shows the progress."""
+    done = 0
+
+    def count(photos: int) -> None:
+        nonlocal done
+        done += photos
+
+    async def label() -> None:
+        descriptions = class_descriptions(data.manifest)
+        settings = LabellerSettings()
+        async with model_labeller(data.users.classes, labelling, settings, count, descriptions=descriptions) as teacher:
+            for indices in data.owned:
+                await teacher.raw_labels(data.users.examples[np.asarray(indices)])
+
+    async def finish() -> None:
+        with progress_bar("labelling the users' photos", sum(map(len, data.owned))) as show:
+            while not passes.done():
+                show(done)
+                await asyncio.wait([passes], timeout=_REFRESH_S)
+
+    async with background(label()) as passes:
+        yield finish
