@@ -104,7 +104,7 @@ class Objects(Protocol):
         """Write an object to ``path``. The file appears complete or not at all."""
 
     def local(self, ref: Ref) -> AbstractAsyncContextManager[bytes | memoryview]:
-        """Give random access to an object's bytes until the end of the block."""
+        """Give random access to an object's bytes, in a mapped file if they are many. A view outlasts the block."""
 
 
 class History(Protocol):
@@ -180,6 +180,12 @@ async def stored_events(
         async for item in items:
             if isinstance(item, Stored):
                 yield item
+
+
+async def get_large(objects: Objects, ref: Ref) -> bytes | memoryview:
+    """Return the bytes of an object that may be too large for the memory."""
+    async with objects.local(ref) as content:
+        return content
 
 
 async def put_document(objects: Objects, document: BaseModel, bucket: str = SHARED) -> Ref:

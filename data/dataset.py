@@ -15,16 +15,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import Annotated, Any, Literal, NamedTuple, Self
+from typing import Annotated, Any, Literal, NamedTuple, Self, overload
 
 import numpy as np
 from numpy.typing import NDArray
 from pydantic import ConfigDict, Field, ValidationError, model_validator
-from safetensors import safe_open
 from safetensors.numpy import save
 
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.large_files import IN_MEMORY_BYTES, mapped_path
 from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
@@ -33,7 +33,7 @@ from fedbus.data.findings import Finding
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, is_none
 from fedbus.data.labeller_score import LabellerScore
 from fedbus.data.tables.schema import ContinuousLabel, Scaling, TableSchema, schema_file
-from fedbus.data.user_dataset import FORMS, TENSOR_ERRORS, form_name
+from fedbus.data.user_dataset import FORMS, TENSOR_ERRORS, encode_blocks, form_name, tensor_views
 
 MANIFEST_NAME = "manifest.json"
 USERS = "users"
@@ -57,6 +57,7 @@ _BYTE_VALUES = 256
 """Size of the vocabulary of texts whose tokens are their bytes."""
 UNLABELLED = -1
 """Class index of examples without a label."""
+Indices = Sequence[int] | NDArray[np.integer[Any]]
 _REBUILD_HINT = "build the dataset again"
 
 
@@ -74,6 +75,11 @@ class ExampleFormat(NamedTuple):
     def dtype(self) -> np.dtype[Any]:
         """Type of the tensor."""
         return FORMS[self.name].dtype
+
+    @property
+    def nbytes(self) -> int:
+        """Bytes of one example."""
+        return self.dtype.itemsize * math.prod(self.shape)
 
     def __str__(self) -> str:
         shape = "x".join(map(str, self.shape))
@@ -199,7 +205,10 @@ class DatasetManifest(Frozen):
 
 @dataclass(frozen=True)
 class Dataset:
-    """An opened dataset folder. Examples are read on first use."""
+    """An opened dataset folder. Examples are read on first use.
+
+    Photos can have many gigabytes. `take`, `blocks`, `encoded` and `StoredImages` read only those that are needed.
+    """
 
     directory: Path
     manifest: DatasetManifest
@@ -229,8 +238,40 @@ class Dataset:
         form = self.manifest.form
         examples = np.empty((len(self), *form.shape), form.dtype)
         for part in self.manifest.parts:
-            examples[part.first : part.first + part.count] = self._read(part, form)
+            examples[part.first : part.first + part.count] = self._mapped(part, form)
         return examples
+
+    def take(self, indices: Indices) -> NDArray[Any]:
+        """Return a copy of the examples at the indices, which are not negative. Raise as `examples`."""
+        form = self.manifest.form
+        chosen = np.asarray(indices, np.int64)
+        # A table can have 100,000 users, and opening the files for each would take long.
+        if self.manifest.image is None or len(self) * form.nbytes <= PART_BYTES:
+            return np.take(self.examples, chosen, axis=0)
+        taken = np.empty((len(chosen), *form.shape), form.dtype)
+        numbers = np.searchsorted(self._part_starts, chosen, side="right") - 1
+        for number in np.unique(numbers):
+            part = self.manifest.parts[number]
+            is_in_part = numbers == number
+            taken[is_in_part] = self._mapped(part, form)[chosen[is_in_part] - part.first]
+        return taken
+
+    @cached_property
+    def _part_starts(self) -> NDArray[np.int64]:
+        return np.array([part.first for part in self.manifest.parts], np.int64)
+
+    def blocks(self, indices: Indices, most_bytes: int = IN_MEMORY_BYTES) -> Iterator[NDArray[Any]]:
+        """Yield the examples at the indices, in arrays of limited size."""
+        step = max(1, most_bytes // self.manifest.form.nbytes)
+        for start in range(0, len(indices), step):
+            yield self.take(indices[start : start + step])
+
+    def encoded(self, indices: Indices | None = None, *, with_labels: bool = False) -> bytes | memoryview:
+        """Return all examples, or those at the indices, as the bytes of `encode_examples`. Raise as that does."""
+        form = self.manifest.form
+        chosen = np.arange(len(self)) if indices is None else np.asarray(indices, np.int64)
+        labels = self.labels[chosen] if with_labels else None
+        return encode_blocks(form.name, (len(chosen), *form.shape), self.blocks(chosen), labels)
 
     def thumbnails(self, side: int) -> NDArray[np.uint8]:
         """Return all images, shrunk by skipping rows and columns, so that the shorter side has about `side` pixels."""
@@ -238,7 +279,10 @@ class Dataset:
         step = max(1, min(form.shape[:2]) // side)
         # The kept lines are symmetric, so that the thumbnail of a turned image is the turned thumbnail.
         rows, columns = (np.linspace(0, size - 1, -(-size // step)).round().astype(int) for size in form.shape[:2])
-        return np.concatenate([self._read(part, form)[:, rows[:, None], columns] for part in self.manifest.parts])
+        small = np.empty((len(self), len(rows), len(columns), form.shape[2]), np.uint8)
+        for part in self.manifest.parts:
+            small[part.first : part.first + part.count] = self._mapped(part, form)[:, rows[:, None], columns]
+        return small
 
     @property
     def images(self) -> NDArray[np.uint8]:
@@ -246,8 +290,7 @@ class Dataset:
 
         Raises DatasetError if the examples are not images, or a file cannot be read.
         """
-        if self.manifest.image is None:
-            raise DatasetError(f"{self.directory} has {self.manifest.form}, but images are needed")
+        _require_images(self)
         return self.examples
 
     @property
@@ -255,13 +298,40 @@ class Dataset:
         """Class names in the order of the class indices."""
         return self.manifest.classes
 
-    def _read(self, part: DatasetPart, form: ExampleFormat) -> NDArray[Any]:
+    def _mapped(self, part: DatasetPart, form: ExampleFormat) -> NDArray[Any]:
         path = self.directory / part.path
-        with reading(path, DatasetError, OSError, *TENSOR_ERRORS, hint=_REBUILD_HINT), safe_open(path, "np") as stream:
-            examples: NDArray[Any] = stream.get_tensor(form.name)
+        with reading(path, DatasetError, OSError, *TENSOR_ERRORS, hint=_REBUILD_HINT):
+            examples = tensor_views(mapped_path(path))[form.name]
         if examples.dtype != form.dtype or examples.shape != (part.count, *form.shape):
             raise DatasetError(f"{path} has {examples.dtype} {examples.shape}, which does not match the manifest")
         return examples
+
+
+class StoredImages(Sequence[NDArray[np.uint8]]):
+    """All images of a dataset, or those at the indices. Each is read when it is used. Raises as `Dataset.images`."""
+
+    def __init__(self, dataset: Dataset, indices: Sequence[int] | None = None) -> None:
+        _require_images(dataset)
+        self._dataset = dataset
+        self._indices = range(len(dataset)) if indices is None else indices
+
+    def __len__(self) -> int:
+        return len(self._indices)
+
+    @overload
+    def __getitem__(self, index: int) -> NDArray[np.uint8]: ...
+    @overload
+    def __getitem__(self, index: slice) -> StoredImages: ...
+    def __getitem__(self, index: int | slice) -> NDArray[np.uint8] | StoredImages:
+        if isinstance(index, slice):
+            return StoredImages(self._dataset, self._indices[index])
+        image: NDArray[np.uint8] = self._dataset.take([self._indices[index]])[0]
+        return image
+
+
+def _require_images(dataset: Dataset) -> None:
+    if dataset.manifest.image is None:
+        raise DatasetError(f"{dataset.directory} has {dataset.manifest.form}, but images are needed")
 
 
 def load_dataset(directory: Path, *, verify: bool = True) -> Dataset:
@@ -338,7 +408,8 @@ def write_dataset(
         raise DatasetError(
             f"{directory / MANIFEST_NAME} exists and does not belong to a dataset", hint="write to another folder"
         )
-    parts = write_parts(directory, form, examples)
+    step = max(1, PART_BYTES // form.nbytes)
+    parts = _write_parts(directory, (examples[first : first + step] for first in range(0, len(examples), step)))
     manifest = DatasetManifest.model_validate({**dict(header), "entries": entries, "parts": parts})
     if manifest.table is not None:
         DATASETS.write(directory / SCHEMA_NAME, schema_file(manifest.table, manifest.scaling).to_json())
@@ -383,15 +454,14 @@ def _recognise_schema(directory: Path) -> None:
             DATASETS.adopt(path)
 
 
-def write_parts(
-    directory: Path, form: ExampleFormat, examples: NDArray[Any], *, number: int = 0
-) -> tuple[DatasetPart, ...]:
-    """Write examples [n, ...] to files of bounded size, numbered from `number`, and return their entries."""
-    step = max(1, PART_BYTES // (form.dtype.itemsize * math.prod(form.shape)))
-    return tuple(
-        write_part(directory, number + index, first, examples[first : first + step])
-        for index, first in enumerate(range(0, len(examples), step))
-    )
+def _write_parts(directory: Path, blocks: Iterable[NDArray[Any]], *, number: int = 0) -> tuple[DatasetPart, ...]:
+    """Write each block of examples to a file, numbered from `number`, and return their entries."""
+    parts: list[DatasetPart] = []
+    first = 0
+    for block in blocks:
+        parts.append(write_part(directory, number + len(parts), first, block))
+        first += len(block)
+    return tuple(parts)
 
 
 def write_part(directory: Path, number: int, first: int, examples: NDArray[Any]) -> DatasetPart:
@@ -457,7 +527,7 @@ def write_labels(
         # The new files have other names, because the old manifest needs the old ones until it is replaced.
         # Their numbers continue after the highest one in names such as images-00003.safetensors.
         number = 1 + max(int(part.path.split("-")[1].split(".")[0]) for part in before.parts)
-        parts = write_parts(dataset.directory, before.form, dataset.examples[np.array(kept)], number=number)
+        parts = _write_parts(dataset.directory, dataset.blocks(kept), number=number)
     changed = {
         "classes": class_names,
         "entries": tuple(entries[index] for index in kept),

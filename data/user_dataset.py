@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import json
+import math
+from collections.abc import Iterable
+from itertools import chain
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -10,12 +13,16 @@ from numpy.typing import NDArray
 from safetensors import SafetensorError
 from safetensors.numpy import load, save
 
+from fedbus.bus.process.large_files import joined
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.image_format import MAX_SIDE
+from fedbus.data.wording import size_text
 
 MEDIA_TYPE = "application/x-safetensors"
 MAX_BYTES = 1 << 30
-"""Maximum bytes of a user dataset."""
+"""Maximum bytes of a user's examples, all of which a tab holds in memory."""
+MAX_HELD_OUT_BYTES = 16 << 30
+"""Maximum bytes of examples with labels, such as a test set. These are 114,000 photos of 224 × 224 pixels."""
 MAX_CHANNELS = 4
 """Maximum number of colour channels of an image, including transparency."""
 TENSOR_ERRORS = (SafetensorError, ValueError, KeyError, TypeError, AttributeError)
@@ -25,6 +32,8 @@ HEADER_BYTES = 4_096
 _LENGTH_BYTES = 8
 """Bytes of the integer before a safetensors header, which is its length."""
 _LABELS = "labels"
+_TYPES = {"U8": np.dtype("u1"), "F32": np.dtype("<f4"), "I32": np.dtype("<i4"), "I64": np.dtype("<i8")}
+"""The types of examples and labels, by their names in a safetensors header."""
 
 
 class Form(NamedTuple):
@@ -71,17 +80,48 @@ def encode_examples(examples: NDArray[Any], labels: NDArray[np.int64] | None = N
     return bytes(save(tensors))
 
 
-def decode_examples(content: bytes, name: str | None = "images") -> tuple[NDArray[Any], NDArray[np.int64] | None]:
+def encode_blocks(
+    name: str, shape: tuple[int, ...], blocks: Iterable[NDArray[Any]], labels: NDArray[np.int64] | None = None
+) -> bytes | memoryview:
+    """Return the bytes of `encode_examples` for examples that come in blocks. `shape` is that of all together.
+
+    Many bytes go into a mapped file, so only one block is in memory. safetensors itself needs all at once, twice.
+    """
+    dtype = FORMS[name].dtype
+    size = dtype.itemsize * math.prod(shape)
+    if not size:
+        raise UserDatasetError(f"there are no {name}")
+    _check_size(size, has_labels=labels is not None)
+    # safetensors puts the widest type first, and pads its header to the width of that.
+    tensors = {}
+    of_labels = b""
+    if labels is not None:
+        of_labels = labels.astype("<i8").tobytes()
+        tensors[_LABELS] = {"dtype": "I64", "shape": shape[:1], "data_offsets": [0, len(of_labels)]}
+    (type_name,) = (key for key, known in _TYPES.items() if known == dtype)
+    tensors[name] = {"dtype": type_name, "shape": shape, "data_offsets": [len(of_labels), len(of_labels) + size]}
+    header = json.dumps(tensors, separators=(",", ":")).encode()
+    header += b" " * (-len(header) % _LENGTH_BYTES)
+
+    def checked(block: NDArray[Any]) -> memoryview:
+        _check(name, {name: block})
+        return np.ascontiguousarray(block).data.cast("B")
+
+    start = len(header).to_bytes(_LENGTH_BYTES, "little") + header + of_labels
+    return joined(chain([start], map(checked, blocks)), size)
+
+
+def decode_examples(
+    content: bytes | memoryview, name: str | None = "images"
+) -> tuple[NDArray[Any], NDArray[np.int64] | None]:
     """Return the examples of the form `name` (`images`, `vectors` or `tokens`) and the labels int64 [n], if any.
 
-    With the name None, every form is accepted.
+    With the name None, every form is accepted. The examples in a memoryview, such as a mapped file, are not copied.
 
     Raises UserDatasetError if the bytes are malformed, have examples of another form, or exceed the limits.
     """
-    if len(content) > MAX_BYTES:
-        raise UserDatasetError(f"a user dataset can have at most {MAX_BYTES} bytes, not {len(content)}")
     try:
-        tensors = load(content)
+        tensors = tensor_views(content) if isinstance(content, memoryview) else load(content)
     except TENSOR_ERRORS as error:
         raise UserDatasetError(f"not a valid safetensors object: {error}") from error
     if not name:
@@ -90,15 +130,41 @@ def decode_examples(content: bytes, name: str | None = "images") -> tuple[NDArra
     return tensors[name], tensors.get(_LABELS)
 
 
+def tensor_views(content: memoryview) -> dict[str, NDArray[Any]]:
+    """Return the tensors of a safetensors object without copying them. Raise `TENSOR_ERRORS` if it is malformed."""
+    header, data_start = _header_of(content[:HEADER_BYTES].tobytes())
+    header.pop("__metadata__", None)
+    tensors = {}
+    for name, tensor in header.items():
+        first, end = tensor["data_offsets"]
+        if not 0 <= first <= end <= len(content) - data_start:
+            raise ValueError(f"the tensor {name} is not inside the file")
+        data = content[data_start + first : data_start + end]
+        tensors[name] = np.frombuffer(data, _TYPES[tensor["dtype"]]).reshape(tensor["shape"])
+    return tensors
+
+
+def _header_of(start: bytes) -> tuple[Any, int]:
+    """Return the header in an object's first bytes, and the position after it."""
+    end = _LENGTH_BYTES + int.from_bytes(start[:_LENGTH_BYTES], "little")
+    return json.loads(start[_LENGTH_BYTES:end]), end
+
+
 def count_examples(start: bytes) -> int | None:
     """Return the number of examples from an object's first `HEADER_BYTES`, or None if they are no valid header."""
-    length = int.from_bytes(start[:_LENGTH_BYTES], "little")
     try:
-        header = json.loads(start[_LENGTH_BYTES : _LENGTH_BYTES + length])
+        header, _ = _header_of(start)
         (name,) = FORMS.keys() & header.keys()
         return int(header[name]["shape"][0])
     except (*TENSOR_ERRORS, IndexError):
         return None
+
+
+def _check_size(size: int, *, has_labels: bool) -> None:
+    limit = MAX_HELD_OUT_BYTES if has_labels else MAX_BYTES
+    if size > limit:
+        owner = "a test set" if has_labels else "a user"
+        raise UserDatasetError(f"the examples of {owner} can have at most {size_text(limit)}, not {size_text(size)}")
 
 
 def _check(name: str, tensors: dict[str, NDArray[Any]]) -> None:
@@ -110,8 +176,7 @@ def _check(name: str, tensors: dict[str, NDArray[Any]]) -> None:
     dtype, axes, shape = FORMS[name]
     if examples.dtype != dtype or examples.ndim != axes or not examples.size:
         raise UserDatasetError(f"{name} must be {dtype} {shape}, not {examples.dtype} {examples.shape}")
-    if examples.nbytes > MAX_BYTES:
-        raise UserDatasetError(f"{name} of shape {examples.shape} exceed 1 GiB")
+    _check_size(examples.nbytes, has_labels=labels is not None)
     if name == "images" and (max(examples.shape[1:3]) > MAX_SIDE or examples.shape[3] > MAX_CHANNELS):
         raise UserDatasetError(f"images of shape {examples.shape} exceed {MAX_SIDE} pixels or {MAX_CHANNELS} channels")
     if name == "vectors" and not np.isfinite(examples).all():

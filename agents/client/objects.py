@@ -20,6 +20,7 @@ from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.digests import sha256_of
+from fedbus.bus.process.large_files import mapped_path
 from fedbus.bus.process.private import private_folder
 from fedbus.bus.process.systems import when_free
 from fedbus.bus.schemas.values import Ref
@@ -89,6 +90,10 @@ class ClientObjects:
         if len(data) <= IN_MEMORY_BYTES:
             self._remember(ref.sha256, data)
         return data
+
+    async def get_large(self, ref: Ref) -> bytes | memoryview:
+        """Return the same as ``get``, but map a large object instead of reading it."""
+        return await self.get(ref) if ref.size <= IN_MEMORY_BYTES else mapped_path(await self.path(ref))
 
     def _remember(self, sha256: str, data: bytes) -> None:
         """Keep an object in memory, and drop the oldest ones while the total exceeds ``MEMORY_LIMIT_BYTES``."""

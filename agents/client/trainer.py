@@ -173,7 +173,7 @@ class EngineTrainer(_BaseTrainer):
         """Download the settings of the task's round, the base model, the user's examples and their state."""
         spec = (await self._round(task)).spec
         refs = (spec.base_model, task.shard, spec.control, task.state)
-        await gather_or_cancel([self._objects.get(ref) for ref in refs if ref is not None])
+        await gather_or_cancel([self._objects.get_large(ref) for ref in refs if ref is not None])
 
     async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> TaskUpload:
         spec = uploads.spec
@@ -181,7 +181,7 @@ class EngineTrainer(_BaseTrainer):
         manifest, engine = await self._open(spec)
         task_type = open_task_type(spec.kind, manifest.model)
         shard = on_server(task.shard)  # This raises an error if the server does not store the user's examples.
-        examples, _ = task_type.decode(await self._objects.get(shard))
+        examples, _ = task_type.decode(await self._objects.get_large(shard))
         content = await self._objects.get(spec.base_model)
         if len(content) % _FLOAT32_BYTES:
             raise MalformedObjectError(f"the base model has {len(content)} bytes, not whole float32 values")

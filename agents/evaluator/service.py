@@ -30,7 +30,7 @@ from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
-from fedbus.bus.interface import EventBus, put_document
+from fedbus.bus.interface import EventBus, get_large, put_document
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import run_until
 from fedbus.bus.process.temporary_folders import temporary_folder
@@ -272,7 +272,7 @@ class Evaluator:
             choice = choose(offered=manifest.offered)
         except (TaskTypeUnknownError, EngineUnavailableError) as error:
             raise EvaluationError(error.message, hint=error.hint) from None
-        examples, labels = task_type.decode(await self._bus.objects.get(on_server(dataset.held_out)))
+        examples, labels = task_type.decode(await get_large(self._bus.objects, on_server(dataset.held_out)))
         if labels is None or not len(labels) or not 0 <= labels.min() <= labels.max() < len(manifest.model.classes):
             raise EvaluationError("the test images have no labels, or labels outside the model's classes")
         if manifest.model.classes != dataset.classes:

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec
 from fedbus.agents.labeller.command_context import FOR_DATA_LABELS
 from fedbus.agents.labeller.providers import model_labeller, read_recorded
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.data.dataset import load_dataset, write_labels
+from fedbus.data.dataset import StoredImages, load_dataset, write_labels
 from fedbus.data.labeller_score import LabellerScore
 
 
@@ -43,13 +43,17 @@ async def label_images(
         ApiUnavailableError: the API does not answer. The cache keeps all raw labels so far.
     """
     in_order = await _raw_labels(list(images.values()), classes, spec, settings, on_labelled, descriptions or {})
-    raw_labels = dict(zip(images, in_order, strict=True))
+    file = _matched(dict(zip(images, in_order, strict=True)), classes, settings)
+    file.images = {id_: image_digest(image) for id_, image in images.items()}
+    return file
+
+
+def _matched(raw_labels: Mapping[str, RawLabel], classes: Sequence[str], settings: LabellerSettings) -> LabelFile:
     texts = {id_: raw_label.text for id_, raw_label in raw_labels.items() if not raw_label.failure}
     file = match_raw_labels(texts, classes, threshold=settings.match_threshold)
     for id_, raw_label in raw_labels.items():
         if raw_label.failure:
             file.rejected[id_] = SetAside(answer=None, reason=raw_label.failure, candidates=[])
-    file.images = {id_: image_digest(image) for id_, image in images.items()}
     return file
 
 
@@ -111,11 +115,10 @@ async def label_dataset(
         if spec.provider == "truth":
             labels = {entry.id: entry.label for entry in entries if entry.label is not None}
         else:
-            images = {entry.id: image for entry, image in zip(entries, dataset.images, strict=True)}
-            file = await label_images(
-                images, dataset.classes, spec, settings, on_labelled=advance, descriptions=descriptions
-            )
-            labels = file.matched
+            images = StoredImages(dataset)
+            in_order = await _raw_labels(images, dataset.classes, spec, settings, advance, descriptions or {})
+            raw_labels = {entry.id: raw_label for entry, raw_label in zip(entries, in_order, strict=True)}
+            labels = _matched(raw_labels, dataset.classes, settings).matched
     if not labels:
         raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
     write_labels(dataset, labels, dataset.classes, drop_unlabelled=drop_unlabelled)
@@ -136,13 +139,11 @@ async def measure_labeller(
     Images without a true class are removed, and the labeller does not see them. Raise as ``label_dataset``.
     """
     dataset = load_dataset(folder)
-    photos = zip(dataset.manifest.entries, dataset.images, strict=True)
-    images = {entry.id: image for entry, image in photos if entry.id in truth}
+    indices = {entry.id: index for index, entry in enumerate(dataset.manifest.entries) if entry.id in truth}
+    images = StoredImages(dataset, list(indices.values()))
     with _counting(len(images), spec, progress) as advance:
-        in_order = await _raw_labels(
-            list(images.values()), dataset.classes, spec, settings, advance, descriptions or {}
-        )
-    raw_labels = dict(zip(images, in_order, strict=True))
+        in_order = await _raw_labels(images, dataset.classes, spec, settings, advance, descriptions or {})
+    raw_labels = dict(zip(indices, in_order, strict=True))
     # An unsure classifier fails with "unknown", but still names its best guess.
     texts = {id_: raw_label.text for id_, raw_label in raw_labels.items() if raw_label.failure in ("", "unknown")}
     guesses = match_raw_labels(texts, dataset.classes, threshold=settings.match_threshold).matched

@@ -37,6 +37,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import DEFAULT_TYPE, Objects, put_document
+from fedbus.bus.process.large_files import IN_MEMORY_BYTES
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
@@ -305,9 +306,6 @@ def _mapped_arrays() -> Iterator[NewArray]:
 
     Arrays above 8 MiB are memory-mapped files, which are deleted at the end of the block.
     """
-    # Imported here, because a replay needs no NATS client.
-    from fedbus.bus.objects.reader import IN_MEMORY_BYTES
-
     with contextlib.ExitStack() as stack:
         folders: list[Path] = []  # Gets its only entry when the first large array is needed.
 

@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.schemas.edge_users import EdgeUsers
 from fedbus.agents.runtime.settings import SiteSettings
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, get_large
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref, bucket_of
 from fedbus.data.user_dataset import MEDIA_TYPE
@@ -90,7 +90,7 @@ class Location:
             return None
         return edge_ref(self.edge, sha256, path.stat().st_size)
 
-    async def examples(self, bus: EventBus, ref: Ref) -> bytes:
+    async def examples(self, bus: EventBus, ref: Ref) -> bytes | memoryview:
         """Return a user's examples after checking their digest.
 
         Raises:
@@ -98,7 +98,7 @@ class Location:
             ObjectCorruptError: they were changed.
         """
         if not self.edge:
-            return await bus.objects.get(ref)
+            return await get_large(bus.objects, ref)
         path = self._path(ref)
         data = await asyncio.to_thread(path.read_bytes)
         if hashlib.sha256(data).hexdigest() != ref.sha256:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.network import is_loopback
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, get_large
 from fedbus.data.wording import some_of
 
 _FEWEST_TESTS = 20
@@ -61,7 +61,7 @@ async def _missing_tests(bus: EventBus, started: RunStarted) -> str:
 
     dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
     assert dataset.held_out is not None
-    examples, labels = decode_examples(await bus.objects.get(dataset.held_out), None)
+    examples, labels = decode_examples(await get_large(bus.objects, dataset.held_out), None)
     needs = []
     if len(examples) < _FEWEST_TESTS:
         needs.append(f"at least {_FEWEST_TESTS} examples")

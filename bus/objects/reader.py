@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
-import mmap
 import os
-import tempfile
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import IO, TypeVar
@@ -18,12 +16,11 @@ from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTime
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta, ObjectEntry
 from fedbus.bus.process.files import replacing
+from fedbus.bus.process.large_files import IN_MEMORY_BYTES, large_temporary_file, mapped
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.buckets import SHARED
 from fedbus.bus.schemas.values import Ref, RefWithin
 
-IN_MEMORY_BYTES = 8 << 20
-"""Bytes up to which ``ObjectReader.local`` keeps an object in memory. A file needs new pages each time."""
 _BATCH_CHUNKS = 16
 """Chunks that are requested at a time."""
 CHUNKS_PER_THREAD = 8
@@ -220,9 +217,9 @@ class ObjectReader:
         if ref.size <= IN_MEMORY_BYTES:
             yield await self.get(ref)
             return
-        with tempfile.TemporaryFile(prefix="fedbus-object-") as file:
+        with large_temporary_file() as file:
             await self._write(ref, file)
-            yield memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+            yield mapped(file)
 
     async def info(self, name: str) -> Ref | None:
         """Return the reference of the object called ``sha256-<hex>``, or ``None`` if it does not exist.

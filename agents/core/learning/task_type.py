@@ -51,7 +51,7 @@ class TaskType(ABC):
         self.at_once = max(1, OUTPUT_VALUES // outputs)
 
     @abstractmethod
-    def decode(self, dataset: bytes) -> DecodedDataset:
+    def decode(self, dataset: bytes | memoryview) -> DecodedDataset:
         """Decode the dataset of a user or the held-out dataset.
 
         Raises:

@@ -18,14 +18,13 @@ from fedbus.artifacts.exported.session import ExportedSession
 from fedbus.artifacts.model_specs import target_scale_in
 from fedbus.artifacts.regression_targets import standardised_levels
 from fedbus.bus.errors import FedbusError, ObjectMissingError
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, get_large
 from fedbus.bus.recording.documents import read_document
 from fedbus.data.dataset import load_dataset
 from fedbus.data.tables.schema import Scaling
-from fedbus.data.user_dataset import encode_examples
 
 
-async def find_held_out(bus: EventBus, started: RunStarted, datasets: Iterable[Path]) -> bytes | None:
+async def find_held_out(bus: EventBus, started: RunStarted, datasets: Iterable[Path]) -> bytes | memoryview | None:
     """Return the run's held-out examples, or None if its sites keep them, or they were not recorded.
 
     ``datasets`` are folders that may have them.
@@ -34,14 +33,14 @@ async def find_held_out(bus: EventBus, started: RunStarted, datasets: Iterable[P
     if held_out is None:
         return None
     with suppress(ObjectMissingError):
-        return await bus.objects.get(held_out)
+        return await get_large(bus.objects, held_out)
     for folder in datasets:
         with suppress(FedbusError, OSError):
             dataset = load_dataset(folder, verify=False)
             # The users' examples can have gigabytes, and are not worth reading.
             if sum((folder / part.path).stat().st_size for part in dataset.manifest.parts) > 2 * held_out.size:
                 continue
-            content = encode_examples(dataset.examples, dataset.labels)
+            content = dataset.encoded(with_labels=True)
             if sha256(content).hexdigest() == held_out.sha256:
                 return content
     return None
@@ -49,7 +48,7 @@ async def find_held_out(bus: EventBus, started: RunStarted, datasets: Iterable[P
 
 def score_file(
     path: Path,
-    held_out: bytes,
+    held_out: bytes | memoryview,
     scaling: Scaling | None,
     progress: Callable[[int, int], None],
     unlearned: Sequence[int] = (),

@@ -248,7 +248,7 @@ def _target_distribution(label: ContinuousLabel, counts: Counter[str]) -> Target
 def _examples(dataset: Dataset) -> dict[str, Any]:
     """Return the first examples in a readable form. They are a random sample, because preparing shuffles them."""
     manifest = dataset.manifest
-    shown = dataset.examples[: SHOWN_EXAMPLES[_kind(manifest)]]
+    shown = dataset.take(range(min(len(dataset), SHOWN_EXAMPLES[_kind(manifest)])))
     labels = tuple(entry.label or "" for entry in manifest.entries[: len(shown)])
     match _kind(manifest):
         case "images":

@@ -15,12 +15,10 @@ import base64
 import contextlib
 import io
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
-from safetensors import safe_open
 
 from fedbus.agents.core.labels.simulated import parse_truth
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
@@ -34,8 +32,7 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.interface import EventBus, stored_events
-from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.interface import EventBus, get_large, stored_events
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
@@ -67,7 +64,7 @@ MAX_EVENTS = 4_000
 MAX_ROUNDS = 5
 """Most rounds that are searched for predictions."""
 MAX_READ_BYTES = 256 << 20
-"""Most bytes of the users' examples that are read. The held-out ones go into a file instead."""
+"""Most bytes of the users' examples that are read."""
 GROUPS: tuple[Outcome, ...] = ("corrected", "wrong", "lost")
 Groups = Mapping[Outcome, Sequence[Compared]]
 
@@ -113,15 +110,12 @@ async def _held_out_photos(bus: EventBus, started: RunStarted, models: RunModels
 
     dataset = await read_document(bus, started.dataset, RunDataset)
     held_out = on_server(dataset.held_out)
-    with temporary_folder("photos") as folder:
-        file = folder / held_out.sha256
-        await bus.objects.fetch_to(held_out, file)
-        with safe_open(file, "np") as tensors:
-            labels = tensors.get_tensor("labels").tolist()
-        rows = zip(labels, details.base.predicted, details.updated.predicted, strict=True)
-        examples = [Compared("", held_out, index, *classes) for index, classes in enumerate(rows)]
-        groups = _grouped(examples, started)
-        photos = await asyncio.to_thread(_photos_in, file, _shown(groups, started))
+    images, labels = decode_examples(await get_large(bus.objects, held_out))
+    assert labels is not None
+    rows = zip(labels.tolist(), details.base.predicted, details.updated.predicted, strict=True)
+    examples = [Compared("", held_out, index, *classes) for index, classes in enumerate(rows)]
+    groups = _grouped(examples, started)
+    photos = await asyncio.to_thread(_photos_in, images, _shown(groups, started))
     return Photos(
         round=number,
         total=len(examples),
@@ -193,11 +187,8 @@ def _filled(groups: Groups, photos: Mapping[Compared, Photo]) -> tuple[PhotoGrou
     return tuple(filled)
 
 
-def _photos_in(file: Path, shown: Sequence[Compared]) -> dict[Compared, Photo]:
-    """Read only these photos from a file, which can have a gigabyte."""
-    with safe_open(file, "np") as tensors:
-        images = tensors.get_slice("images")
-        return {example: _photo(images[example.at : example.at + 1][0], example) for example in shown}
+def _photos_in(images: NDArray[np.uint8], shown: Sequence[Compared]) -> dict[Compared, Photo]:
+    return {example: _photo(images[example.at], example) for example in shown}
 
 
 async def _photos_in_shards(bus: EventBus, shown: Sequence[Compared]) -> dict[Compared, Photo]:
@@ -208,7 +199,7 @@ async def _photos_in_shards(bus: EventBus, shown: Sequence[Compared]) -> dict[Co
         if shard.size > bytes_left:
             continue
         bytes_left -= shard.size
-        images, _ = await asyncio.to_thread(decode_examples, await bus.objects.get(shard))
+        images, _ = await asyncio.to_thread(decode_examples, await get_large(bus.objects, shard))
         for example in shown:
             if example.stored == shard:
                 photos[example] = await asyncio.to_thread(_photo, images[example.at], example)
@@ -244,7 +235,7 @@ async def _correction(
         return None
     (example,) = sample_of(readable, 1, started.config.seed)
     task, _ = before[example.user]
-    images, _ = await asyncio.to_thread(decode_examples, await bus.objects.get(example.stored))
+    images, _ = await asyncio.to_thread(decode_examples, await get_large(bus.objects, example.stored))
     manifest = await read_document(bus, spec.artifacts, ArtifactManifest)
     return Correction(
         photo=await asyncio.to_thread(_photo, images[example.at], with_true_label(example, truth)),

@@ -14,7 +14,7 @@ from fedbus.agents.core.labels.doubt import doubts_of
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.photo_labels import Answer, Answers, UserPhotos
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.bus.interface import EventBus, stored_events
+from fedbus.bus.interface import EventBus, get_large, stored_events
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.data.user_dataset import decode_examples
@@ -69,7 +69,7 @@ async def labelled_photos(bus: EventBus, started: RunStarted, dataset: RunDatase
     true_labels = [label for user in users for label in user.photos.true_labels]
     doubts = iter(await asyncio.to_thread(doubts_of, answers, true_labels, len(dataset.classes)))
     for user in users:
-        images, _ = decode_examples(await bus.objects.get(user.event.shard))
+        images, _ = decode_examples(await get_large(bus.objects, user.event.shard))
         reviewed = set(user.photos.reviewed)
         for index, doubt in enumerate(islice(doubts, len(images))):
             label = user.event.labels[index]

@@ -24,7 +24,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, SUGGESTED_KEY, TRAINABLE, ArtifactManifest
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, get_large
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.run_control.attack_start import prepare_attack
@@ -166,7 +166,7 @@ async def _check_measurable(bus: EventBus, config: RunConfig, dataset_ref: Ref) 
         # The server has no held-out labels, so the criterion can only be checked against the names of the classes.
         check_criterion(config, dataset.classes, None)
         return
-    _, labels = decode_examples(await bus.objects.get(dataset.held_out), None)
+    _, labels = decode_examples(await get_large(bus.objects, dataset.held_out), None)
     if labels is not None:
         check_criterion(config, dataset.classes, labels)
 

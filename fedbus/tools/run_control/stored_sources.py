@@ -35,7 +35,7 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import Dataset, load_dataset
 from fedbus.data.image_format import Resizing
-from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
+from fedbus.data.user_dataset import HEADER_BYTES, MEDIA_TYPE, encode_examples
 from fedbus.tools.own_code.simulated import OwnCode
 from fedbus.tools.run_control.attack_start import without_backdoor
 from fedbus.tools.run_control.data_checks import DataMismatchError, check_schema
@@ -113,8 +113,7 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
 async def _put_labelled(bus: EventBus, dataset: Dataset | None, indices: Indices | None = None) -> Ref | None:
     if dataset is None:
         return None
-    chosen = slice(None) if indices is None else indices
-    content = encode_examples(dataset.examples[chosen], dataset.labels[chosen])
+    content = dataset.encoded(indices, with_labels=True)
     stored = await bus.objects.put(content, media_type=MEDIA_TYPE, bucket=HELD_OUT)
     # Comparisons recognise equal data by the dataset's digest, also across versions. Readers search all their buckets.
     return stored.model_copy(update={"bucket": SHARED})
@@ -250,10 +249,10 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
     names = [user_name(index, len(owned)) for index in range(len(owned))]
 
     async def put(group: Sequence[Sequence[int]]) -> list[Ref]:
-        shards = [encode_examples(shared_data.examples[np.asarray(indices)]) for indices in group]
-        if max(map(len, shards)) <= SHORT_BYTES:
+        if max(map(len, group)) * shared_data.manifest.form.nbytes + HEADER_BYTES <= SHORT_BYTES:
+            shards = [encode_examples(shared_data.take(indices)) for indices in group]
             return await bus.objects.put_all(shards, media_type=MEDIA_TYPE)
-        return [await bus.objects.put(shard, media_type=MEDIA_TYPE) for shard in shards]
+        return [await bus.objects.put(shared_data.encoded(indices), media_type=MEDIA_TYPE) for indices in group]
 
     groups = [owned[start : start + _GROUP_SIZE] for start in range(0, len(owned), _GROUP_SIZE)]
     shards = [ref for refs in await in_parallel(put, groups) for ref in refs]

@@ -14,14 +14,15 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import load_dataset
+from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.run_control.run_sources import RunSources
 
 
 @contextmanager
 def computing_features(sources: RunSources) -> Iterator[None]:
     """Compute features in a thread until the block ends. The evaluator computes the rest, and reports any error."""
-    # Read the examples now, because the labelling may replace their files.
-    examples = load_dataset(sources.evaluated_on, verify=False).examples
+    # Copy the examples now, because the labelling may replace their files.
+    examples, _ = decode_examples(load_dataset(sources.evaluated_on, verify=False).encoded(with_labels=True), None)
     has_ended = Event()
 
     def compute() -> None:

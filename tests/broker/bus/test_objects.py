@@ -14,8 +14,8 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.objects.bucket import CHUNK_BYTES, meta_subject
-from fedbus.bus.objects.reader import IN_MEMORY_BYTES
 from fedbus.bus.objects.store import ObjectStore
+from fedbus.bus.process.large_files import IN_MEMORY_BYTES
 from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref
 from tests.broker.bus.conftest import plant

@@ -12,7 +12,7 @@ from safetensors.numpy import save
 
 from fedbus.data import user_dataset
 from fedbus.data.errors import UserDatasetError
-from fedbus.data.user_dataset import decode_examples, encode_examples
+from fedbus.data.user_dataset import FORMS, decode_examples, encode_blocks, encode_examples
 
 
 def random_images(count: int = 3) -> Any:
@@ -68,24 +68,44 @@ def test_arrays_that_could_not_be_decoded_are_not_encoded() -> None:
         encode_examples(random_images(), np.zeros(4, np.int64))
 
 
-def test_a_user_dataset_beyond_the_size_limit_is_rejected_before_decoding(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_test_set_may_be_larger_than_the_examples_of_a_user(monkeypatch: pytest.MonkeyPatch) -> None:
+    of_user = encode_examples(random_images())
     monkeypatch.setattr(user_dataset, "MAX_BYTES", 100)
-    with pytest.raises(UserDatasetError, match="at most 100"):
-        decode_examples(b"x" * 101)
+    with pytest.raises(UserDatasetError, match=r"a user can have at most 0\.1 kB"):
+        decode_examples(of_user)
+    test_set = encode_examples(random_images(), np.array([2, 0, 1]))
+    assert np.array_equal(decode_examples(test_set)[0], random_images())
+    monkeypatch.setattr(user_dataset, "MAX_HELD_OUT_BYTES", 100)
+    with pytest.raises(UserDatasetError, match=r"a test set can have at most 0\.1 kB"):
+        decode_examples(test_set)
 
 
-@given(st.binary(max_size=200))
-def test_arbitrary_bytes_raise_only_shard_errors(content: bytes) -> None:
+@pytest.mark.parametrize("count", [1, 10, 1_000])
+@pytest.mark.parametrize("has_labels", [False, True])
+@pytest.mark.parametrize(("name", "shape"), [("images", (5, 4, 3)), ("vectors", (7,)), ("tokens", (3,))])
+def test_blocks_give_the_bytes_of_safetensors_by_whose_digest_runs_know_their_data(name, shape, has_labels, count):
+    examples = np.random.default_rng(0).integers(0, 256, (count, *shape)).astype(FORMS[name].dtype)
+    labels = np.arange(count) if has_labels else None
+    content = encode_blocks(name, examples.shape, np.split(examples, range(4, count, 4)), labels)
+    assert content == encode_examples(examples, labels)
+    viewed, viewed_labels = decode_examples(memoryview(content), name)
+    assert np.array_equal(viewed, examples)
+    assert np.array_equal(viewed_labels, labels)
+    assert np.shares_memory(viewed, np.frombuffer(content, np.uint8))
+
+
+@given(st.binary(max_size=200), st.sampled_from([bytes, memoryview]))
+def test_arbitrary_bytes_raise_only_shard_errors(content: bytes, kind: type) -> None:
     with pytest.raises(UserDatasetError):
-        decode_examples(content)
+        decode_examples(kind(content))
 
 
-@given(st.integers(0, 250), st.integers(0, 255))
-def test_a_damaged_user_dataset_is_decoded_or_raises_a_shard_error(position: int, value: int) -> None:
+@given(st.integers(0, 250), st.integers(0, 255), st.sampled_from([bytes, memoryview]))
+def test_a_damaged_user_dataset_is_decoded_or_raises_a_shard_error(position: int, value: int, kind: type) -> None:
     content = bytearray(encode_examples(random_images(1), np.array([1])))
     content[position % len(content)] = value
     try:
-        images, _ = decode_examples(bytes(content))
+        images, _ = decode_examples(kind(content))
     except UserDatasetError:
         return
     assert images.dtype == np.uint8

@@ -41,7 +41,7 @@ class ImageClassification(TaskType):
         self._table = pixel_table(model.mean, model.std)
         """The normalised value of each pixel value, float32 [channels, 256]."""
 
-    def decode(self, dataset: bytes) -> DecodedDataset:
+    def decode(self, dataset: bytes | memoryview) -> DecodedDataset:
         """Decode images, and labels if there are any."""
         images, labels = decode_examples(dataset)
         if images.shape[3] != len(self._table):

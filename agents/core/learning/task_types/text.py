@@ -27,7 +27,7 @@ class Text(TaskType):
         self._tokens = model.tokens
         self._classes = len(model.classes)
 
-    def decode(self, dataset: bytes) -> DecodedDataset:
+    def decode(self, dataset: bytes | memoryview) -> DecodedDataset:
         """Decode windows, and the tokens that follow them if there are any."""
         windows, labels = decode_examples(dataset, "tokens")
         if windows.shape[1] != self._tokens:

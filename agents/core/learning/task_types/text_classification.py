@@ -27,7 +27,7 @@ class TextClassification(TaskType):
         self._vocabulary = model.vocabulary
         self._padding = model.padding
 
-    def decode(self, dataset: bytes) -> DecodedDataset:
+    def decode(self, dataset: bytes | memoryview) -> DecodedDataset:
         """Decode texts, and labels if there are any."""
         texts, labels = decode_examples(dataset, "tokens")
         if texts.shape[1] != self._tokens:

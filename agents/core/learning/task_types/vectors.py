@@ -17,7 +17,7 @@ class Vectors(TaskType):
         super().__init__(len(model.classes))
         self._values = model.values
 
-    def decode(self, dataset: bytes) -> DecodedDataset:
+    def decode(self, dataset: bytes | memoryview) -> DecodedDataset:
         """Decode vectors, and labels if there are any."""
         vectors, labels = decode_examples(dataset, "vectors")
         if vectors.shape[1] != self._values:
