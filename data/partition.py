@@ -124,6 +124,13 @@ def including(owned: Sequence[Sequence[int]], wanted: Sequence[int]) -> Partitio
     return changed
 
 
+def including_own(owned: Sequence[Sequence[int]], whole: Partition, wanted: Sequence[int]) -> Partition:
+    """Return the partition with each user's wanted examples. `whole` has all examples that are that user's own."""
+    kept = set(wanted)
+    pairs = zip(owned, whole, strict=True)
+    return [including([indices], [index for index in own if index in kept])[0] for indices, own in pairs]
+
+
 def in_order(sizes: Sequence[int]) -> Partition:
     """Give each user the next examples of the dataset. Shuffle the dataset first if its order matters."""
     return _deal(range(sum(sizes)), sizes)

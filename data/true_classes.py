@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from difflib import get_close_matches
-from itertools import takewhile
+from itertools import takewhile, zip_longest
 from typing import NamedTuple
 
 from fedbus.data.class_names import FolderLookup
 from fedbus.data.dataset import DatasetManifest, ExampleEntry
+from fedbus.data.image_format import ImageFormat
 
 MISSPELT_SIMILARITY = 0.85
 """A folder this similar to a class differs by about one letter in seven."""
@@ -60,6 +61,16 @@ def classes_of_folders(dataset: DatasetManifest, *, is_one_enough: bool = False)
             others.add(folders[-1] if folders else NO_FOLDER)
     are_classes = is_one_enough or _is_beyond_chance(len(set(labels.values())), len(others), len(dataset.classes))
     return FolderClasses(labels if are_classes else {}, sorted(matching), sorted(others))
+
+
+def listing_of(paths: Sequence[str], classes: Sequence[str], owners: Sequence[str | None] = ()) -> DatasetManifest:
+    """Return a manifest with only what `classes_of_folders` needs. The id of a photo is its path."""
+    entries = tuple(
+        ExampleEntry.model_construct(id=path, source=path, user=owner) for path, owner in zip_longest(paths, owners)
+    )
+    return DatasetManifest.model_construct(
+        name="", licence="", notice="", image=ImageFormat(size=1, channels=3), classes=tuple(classes), entries=entries
+    )
 
 
 def spelling_hint(folders: Sequence[str], classes: Sequence[str]) -> str:

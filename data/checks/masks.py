@@ -40,6 +40,9 @@ _MIN_PRECISION = 0.85
 _MIN_NEW_MATCHES = 3
 _MIN_NEW_SHARE = 0.15
 """Number and share of the flat images that each pattern must add, so that the advice does not list single files."""
+_PAPER = 200
+"""Median brightness above which flat images are on white paper. The background of a mask is 0 in nearly all formats."""
+_MASK_WORD = re.compile(r"mask|seg|annot|label|truth|contour|(?<![a-z])gt(?![a-z])", re.IGNORECASE)
 _WORD_BOUNDARY = re.compile(r"[\W_]|(?<=\d)\D|(?<=\D)\d|(?<=[a-z])[A-Z]")
 """Matches at punctuation, where digits begin or end, and at a capital within a word."""
 
@@ -48,26 +51,34 @@ def find_masks(survey: Survey) -> Iterator[Finding]:
     """Find masks among images, and patterns of file names that leave them out.
 
     Evidence: some images are much flatter than the rest, and share their classes or their file numbers with the rest.
-    Limits: it misses rare masks, noisy ones, and images that a table lists. It is wrong if each class has both drawings
-    and photos.
+    Limits: it misses rare masks, noisy ones, those on white whose paths do not call them masks, and images that a table
+    lists. It is wrong if each class has both photos and drawings on a dark ground.
     """
     # Patterns of file names cannot leave out the images that a table lists.
     if not survey.has_images or survey.origin:
         return
     probes = survey.sample[:_PROBES]
-    flatness = _flatness(survey.examples(probes))
+    images = survey.examples(probes)
+    flatness = _flatness(images)
     low, high = np.quantile(flatness, [_LOW_QUANTILE, _HIGH_QUANTILE])
     if high < max(_MASK_FLATNESS, low + _MIN_SPREAD):
         return
     paths = [survey.entries[index].source for index in probes]
     patterns, is_mask = _match_by_name(paths, is_flat=flatness > (low + high) / 2)
 
-    # Drawings are flat too, but are usually a class of their own. Masks are in the classes of their photos, or are
-    # named after them.
+    # Drawings are flat too, but are usually on white, or a class of their own.
+    are_called_masks = np.mean([bool(_MASK_WORD.search(paths[index])) for index in np.flatnonzero(is_mask)]) > _MOST
+    if np.median(images[is_mask]) > _PAPER and not are_called_masks:
+        return
+    # Masks are in the classes of their photos, or are named after them. Without classes, only the names tell.
     labels = survey.labels[probes]
-    belong_to_photos = bool(np.isin(labels[is_mask], labels[~is_mask]).mean() > _MOST)
+    is_labelled = np.array([survey.entries[index].label is not None for index in probes])
+    in_classes_of_photos = np.isin(labels, labels[~is_mask]) & (is_labelled | are_called_masks)
+    belong_to_photos = bool(in_classes_of_photos[is_mask].mean() > _MOST)
     if patterns and not belong_to_photos:
-        belong_to_photos = low < _PHOTO_FLATNESS and _have_namesakes(survey, probes[is_mask])
+        # Flat photos can be a class of their own, with the file numbers of another.
+        may_be_class = low >= _PHOTO_FLATNESS and is_labelled[is_mask].any()
+        belong_to_photos = not may_be_class and _have_namesakes(survey, probes[is_mask])
     # Even the less flat masks must be flatter than the flatter photos.
     gap = np.quantile(flatness[is_mask], _LOW_QUANTILE) - np.quantile(flatness[~is_mask], _HIGH_QUANTILE)
     needed_gap = 0 if patterns else _GAP_WITHOUT_NAMES

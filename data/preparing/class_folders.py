@@ -24,6 +24,7 @@ from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Notation
 from fedbus.data.wording import Note, printable, some_of
 
+SKIPPED_HIDDEN = "hidden and system files and folders that were skipped"
 _TABLE_PROBLEM = "a table, not an image"
 
 
@@ -120,7 +121,7 @@ def folder_sources(
     ]
     if hidden:
         names = sorted({path.name for path in hidden})
-        note(f"hidden and system files and folders that were skipped: {len(hidden)} ({some_of(names)})")
+        note(f"{SKIPPED_HIDDEN}: {len(hidden)} ({some_of(names)})")
     for name in without:
         files = _without(folder, files, name)
 

@@ -14,13 +14,13 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.data.class_names import FolderLookup
 from fedbus.data.errors import PreparationError, QuestionError
-from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
+from fedbus.data.formats.part_names import TRAIN, WHOLE, PartName, group_by_part, part_name
 from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.wording import Note, some_of
 
@@ -155,7 +155,7 @@ def roles_for_classes(files: Sequence[Path], classes: Sequence[str]) -> Mapping[
 
 
 def _is_training_part(name: str) -> bool:
-    return name.lower() == _USERS or part_name(name).part == TRAIN
+    return _part_of_folder(name) == TRAIN
 
 
 def find_folder_layout(images: Mapping[Folders, int], *, classes_from: int | str | None = None) -> FolderLayout:
@@ -209,6 +209,32 @@ def find_parts(folders: Collection[Folders], *, classes_from: int | str | None =
         if parts and number not in _parse_levels(classes_from):
             return {folder: parts[name] for folder, name in names.items() if name in parts}
     return {}
+
+
+def parts_of_files(files: Sequence[str], classes: Sequence[str]) -> dict[str, PartName]:
+    """Return the part of each relative path, and the path below that part.
+
+    Unlike in `find_parts`, a top folder such as ``test`` is a part even without its counterpart, unless it is a class.
+    """
+    paths = {file: tuple(file.split("/")) for file in files}
+    parts = find_parts({path[:-1] for path in paths.values()})
+    lookup = FolderLookup(classes)
+    tops = {path[0] for path in paths.values() if len(path) > 1}
+    lone_parts = set() if parts else {name for name in tops if _names_only_a_part(name) and not lookup.find(name)}
+    found = {}
+    for file, path in paths.items():
+        if path[:-1] in parts or (len(path) > 1 and path[0] in lone_parts):
+            part = parts.get(path[:-1]) or _part_of_folder(path[0])
+            depth = [*map(_part_of_folder, path[:-1])].index(part) + 1
+            found[file] = PartName(part, "/".join(path[depth:]))
+        else:
+            found[file] = PartName(WHOLE, file)
+    return found
+
+
+@cache
+def _part_of_folder(name: str) -> str:
+    return TRAIN if name.lower() == _USERS else part_name(name).part
 
 
 def look_like_users(names: Sequence[str]) -> bool:

@@ -124,12 +124,13 @@ def read_sources(
     leave_out: Path | None = None,
     has_schema: bool = False,
     own_parts: bool = True,
+    merges_photos: bool = False,
     note: Note,
 ) -> list[Part]:
     """Return the content for training, followed by the held-out content for evaluation if there is any.
 
     Without `held_out`, a source that has its own parts for training and evaluation gives both. They are merged if
-    `own_parts` is false.
+    `own_parts` is false. With `merges_photos`, a folder of photos gives all of them, and the caller divides them.
 
     A source can be a table in memory. Set `has_schema` if the caller will encode the rows with the schema of an earlier
     table. Tables are then returned as tables, without a search for a column of images or texts.
@@ -144,14 +145,20 @@ def read_sources(
         options = replace(options, speaker=None)
 
     contents: list[Part] = []
-    if held_out is None and own_parts and isinstance(source, Path):
-        contents = choose_parts(source, read_parts(source, options, leave_out=leave_out, note=note), options, note)
+    if isinstance(source, Table):
+        contents.append(source)
     else:
-        for path_or_table in (source, held_out):
-            if isinstance(path_or_table, Table):
-                contents.append(path_or_table)
-            elif path_or_table is not None:
-                contents.append(read_source(path_or_table, options, leave_out=leave_out, note=note))
+        by_part = read_parts(source, options, leave_out=leave_out, note=note)
+        if merges_photos and all(isinstance(part, list) for part in by_part.values()):
+            contents.append(merge_parts(source, by_part, options))
+        elif held_out is None and own_parts:
+            contents = choose_parts(source, by_part, options, note)
+        else:
+            contents.append(merge_parts(source, by_part, options, note))
+    if isinstance(held_out, Table):
+        contents.append(held_out)
+    elif held_out is not None:
+        contents.append(read_source(held_out, options, leave_out=leave_out, note=note))
 
     parts: list[Part] = []
     # The use is found for the training table, and then also applies to the held-out one.

@@ -11,6 +11,10 @@ import pytest
 from PIL import Image
 
 import fedbus
+from fedbus.agents.core.schemas.events import ImagesLabelled
+from fedbus.data.dataset import load_dataset
+from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.photos import photo_id
 from fedbus.tools.run_control.run_lookup import RECORDING
 from tests.commands.conftest import Shell
 from tests.unit.agents.labeller.test_model_provider import saved
@@ -52,6 +56,26 @@ async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell:
     out = shell.folder / "shown"
     assert not (out / "state").exists()
     assert fedbus.replay(out / RECORDING).differences == []
+
+
+@pytest.mark.large
+@pytest.mark.usefixtures("programs_with_torch", "photos")
+async def test_a_run_starts_again_with_labels_from_after_its_interruption(shell: Shell) -> None:
+    command = ("demo", "--model", "vit", "--data", "photos", "--labeller", "model:labeller", "--clients", "native:1")
+    command += ("--users", "3", "--rounds", "1", "--out", "shown")
+    cache = {"XDG_CACHE_HOME": str(shell.folder / "cache"), "FEDBUS_LABELLER_MIN_PROBABILITY": "0"}
+    interrupted = await shell.start(*command, **cache)
+    await interrupted.says("labelled 12 images", within_s=120)
+    interrupted.process.send_signal(signal.SIGINT)
+    assert await interrupted.ended() == 130, interrupted.said
+    users = load_dataset(shell.folder / "shown/data/users")
+    with LabelList(shell.folder / "labels/photos.csv").opened() as store:
+        for pixels in users.images[:5]:
+            store.correct(photo_id(pixels), users.classes[0])
+    said = await shell.run(*command, **cache)
+    assert "starting this run again" in said
+    events = (event.data for event in fedbus.load_recording(shell.folder / "shown" / RECORDING).events())
+    assert sum(event.by_person for event in events if isinstance(event, ImagesLabelled)) == 5
 
 
 async def test_a_model_needs_photos_and_no_artifacts(shell: Shell, photos: Path) -> None:

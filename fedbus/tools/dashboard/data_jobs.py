@@ -37,6 +37,8 @@ LABEL_PROGRAM = "fedbus.tools.dashboard.label_upload"
 """Programs that prepare data and label held-out photos."""
 _SECRETS = ("FEDBUS_", "NATS_", "OPENAI_", "OTEL_")
 """Prefixes of variables that ``PREPARE_PROGRAM`` does not get. It reads files from outside, and needs no login."""
+_LABEL_LISTS = "FEDBUS_REVIEW_FOLDER"
+"""The label lists know which photos earlier runs have held out."""
 _FOR_LABELS = ("FEDBUS_LABELLER_", "FEDBUS_LABELS_", "OPENAI_")
 """Prefixes of those that ``LABEL_PROGRAM`` gets nevertheless: the settings of the labeller, and its key."""
 
@@ -171,7 +173,7 @@ async def run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> Non
     """
 
     def is_passed(variable: str) -> bool:
-        return variable.startswith(also) or not variable.startswith(_SECRETS)
+        return variable.startswith((*also, _LABEL_LISTS)) or not variable.startswith(_SECRETS)
 
     environment = {name: value for name, value in os.environ.items() if is_passed(name)}
     async with side_program(program, job.request.model_dump_json(), environment) as (process, output):

@@ -4,34 +4,44 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from pathlib import PurePosixPath
+
+from PIL import Image
 
 from fedbus.data.class_names import ClassLookup, FolderLookup
 from fedbus.data.dataset import Dataset
 from fedbus.data.wording import Note, listed, number_of
+from fedbus.tools.review.known_photos import other_lists
 from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.photos import Recogniser, photo_id
+from fedbus.tools.review.photos import Recogniser, photo_id, thumbnail_of
+from fedbus.tools.review.sketches import Form, Sketch, recognise, sketch_of
 from fedbus.tools.review.store import NO_CORRECTION, Entry, Store
 
 
 def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:
     """Return the corrected class of photos, by their index in the users' dataset. Only its own classes occur.
 
-    Edits of the CSV file are taken in first. ``note`` gets the number of used labels, and the unused ones. Without a
-    label list, nothing is noted or created.
+    Edits of the CSV file are taken in first, and so are the labels that other lists have for these photos. ``note``
+    gets the number of used labels, and the unused ones. Without a label list, nothing is noted or created.
 
     Raises LabelListError for a mistake in the CSV file, such as a misspelt class.
     """
     labels = LabelList.of_folder(dataset.manifest.name)
-    if dataset.manifest.image is None or not labels.exists():
+    if dataset.manifest.image is None:
+        return {}
+    finder = _Finder(dataset)
+    for other in other_lists(labels):
+        _take_over(other, labels, dataset, finder, note)
+    if not labels.exists():
         return {}
     with labels.opened() as store:
         read = labels.take_in_edits(store, note, dataset.classes)
         if not store.corrections():
             return {}
-        photos = [photo_id(pixels) for pixels in dataset.images]
+        photos = finder.photos
         with store.locked():
-            carried = _carry_over(store, dataset, photos)
+            carried = _carry_over(store, finder)
             _follow_moves(store, dataset, photos, note)
         labels.write_file(store, read, note)
         corrected = {photo: newest.label for photo, newest in store.corrections().items() if newest.label}
@@ -85,26 +95,91 @@ def _not_used(count: int, labels: LabelList) -> str:
     return f"not used, but kept in {labels.store_path}: {count:,} of your labels"
 
 
-def _carry_over(store: Store, dataset: Dataset, photos: Sequence[str]) -> set[str]:
-    """Copy corrections to photos whose pixels were prepared for another model. Return the earlier ids of those."""
-    index_of = {entry.source: index for index, entry in enumerate(dataset.manifest.entries)}
+class _Finder:
+    """Finds the photos of label lists in a run's dataset, also if they were prepared for another model."""
+
+    def __init__(self, dataset: Dataset) -> None:
+        self._dataset = dataset
+
+    @cached_property
+    def photos(self) -> list[str]:
+        """The id of each photo of the dataset."""
+        return [photo_id(pixels) for pixels in self._dataset.images]
+
+    def find(self, store: Store) -> dict[str, int]:
+        """Return the index in the dataset of each photo that has a correction, by its id in the store."""
+        index_of = {photo: index for index, photo in enumerate(self.photos)}
+        at_path = {entry.source: index for index, entry in enumerate(self._dataset.manifest.entries)}
+        corrections = store.corrections()
+        files = store.files()
+        found = {photo: index_of[photo] for photo in corrections if photo in index_of}
+        thumbnails = {photo: jpeg for photo in corrections.keys() - found.keys() if (jpeg := store.thumbnail(photo))}
+        for photo, thumbnail in thumbnails.items():
+            index = at_path.get(files.get(photo, ""))
+            if index is not None and self._recogniser.shows(thumbnail, index):
+                found[photo] = index
+        if renamed := {photo: jpeg for photo, jpeg in thumbnails.items() if photo not in found}:
+            times = store.correction_times()
+            for earlier, photo in recognise(renamed, self._sketches).items():
+                # Two photos that were both listed are different ones, unless a correction was carried over.
+                if photo not in files or times.get(photo, "") >= times[earlier]:
+                    found[earlier] = index_of[photo]
+        return found
+
+    @cached_property
+    def _recogniser(self) -> Recogniser:
+        return Recogniser(self._dataset.images)
+
+    def _sketches(self, form: Form) -> dict[str, Sketch]:
+        pairs = zip(self.photos, self._dataset.images, strict=True)
+        return {photo: sketch_of(Image.fromarray(pixels.squeeze()), form) for photo, pixels in pairs}
+
+
+def _carry_over(store: Store, finder: _Finder) -> set[str]:
+    """Copy corrections to photos whose pixels were prepared for another model. Return their earlier ids."""
     corrections = store.corrections()
-    files = store.files()
-    gone = [photo for photo in corrections.keys() - set(photos) if files.get(photo) in index_of]
-    if not gone:
-        return set()
-    recogniser = Recogniser(dataset.images)
-    carried = set()
+    times = store.correction_times()
+    found = finder.find(store)
     # The newest correction is copied last, so that it counts.
-    for earlier in sorted(gone, key=lambda photo: corrections[photo].number):
-        index = index_of[files[earlier]]
-        is_newer = corrections[earlier].number > corrections.get(photos[index], NO_CORRECTION).number
-        if not is_newer:
-            carried.add(earlier)
-        elif (thumbnail := store.thumbnail(earlier)) and recogniser.shows(thumbnail, index):
-            store.correct(photos[index], corrections[earlier].label)
-            carried.add(earlier)
-    return carried
+    for earlier in sorted(found, key=lambda photo: corrections[photo].number):
+        photo = finder.photos[found[earlier]]
+        if corrections[earlier].number > corrections.get(photo, NO_CORRECTION).number:
+            store.correct(photo, corrections[earlier].label, times[earlier])
+    return set(found)
+
+
+def _take_over(other: LabelList, labels: LabelList, dataset: Dataset, finder: _Finder, note: Note) -> None:
+    """Copy the newer corrections of the dataset's photos from the list of a folder with another name."""
+    with other.opened() as source:
+        # A mistake in the CSV file of other photos must not stop this run.
+        if not {entry.photo for entry in source.entries()}.isdisjoint(finder.photos):
+            other.update_file(source, note, dataset.classes)
+        corrections = source.corrections()
+        found = finder.find(source) if corrections else {}
+        if not found:
+            return
+        times = source.correction_times()
+        files = source.files()
+        lookup = ClassLookup(dataset.classes)
+        other_lookup = ClassLookup(source.run().classes or dataset.classes)
+        taken = set()
+        with labels.opened() as store, store.locked():
+            own = store.corrections()
+            own_times = store.correction_times()
+            for earlier in sorted(found, key=lambda photo: corrections[photo].number):
+                photo = finder.photos[found[earlier]]
+                label = corrections[earlier].label
+                own_label = own.get(photo, NO_CORRECTION).label
+                # The same photos may have been labelled for another task.
+                is_same_task = lookup.find(label) if label else own_label and other_lookup.find(own_label)
+                if not is_same_task or times[earlier] <= own_times.get(photo, ""):
+                    continue
+                store.correct(photo, label, times[earlier])
+                store.set_file(photo, files.get(earlier, dataset.manifest.entries[found[earlier]].source))
+                store.add_thumbnails({photo: thumbnail_of(dataset.images[found[earlier]])})
+                taken.add(photo)
+    if taken:
+        note(f"taking {len(taken):,} of your labels from {other.path}, which lists the same photos")
 
 
 def _follow_moves(store: Store, dataset: Dataset, photos: Sequence[str], note: Note) -> None:

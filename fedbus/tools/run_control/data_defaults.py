@@ -95,12 +95,20 @@ def _grouped_owners(owned: Counter[str | None]) -> PartitionChoice:
     return PartitionChoice(len(groups), min(max(groups), MAX_EXAMPLES_PER_USER), f"{BY_USER}:{per_user}")
 
 
-def partition_of_all(dataset: DatasetManifest, partition: str | None = None) -> PartitionChoice:
-    """Return a partition of all examples among few large users, as class sums need for an exact head."""
-    usual = partition_for(dataset, partition=partition)
-    if usual.partition.startswith(BY_USER):
+def partition_of_all(
+    dataset: DatasetManifest, partition: str | None = None, *, users: int | None = None, examples: int | None = None
+) -> PartitionChoice:
+    """Return a partition of all examples. Only ``users`` and ``examples`` together, or owners, can leave some out.
+
+    By default, there are few large users, as class sums need for an exact head. ``examples`` is an upper limit.
+    """
+    usual = partition_for(dataset, users=users, examples=examples, partition=partition)
+    if users or usual.partition.startswith(BY_USER):
         return usual
     total = len(dataset.entries)
+    if examples:
+        users = min(math.ceil(total / examples), MAX_USERS)
+        return PartitionChoice(users, min(examples, math.ceil(total / users)), usual.partition)
     large_users = total // (DEFAULT_EXAMPLES + 1)
     users = min(max(large_users, FEW_USERS), _MOST_LARGE_USERS, total)
     return partition_for(dataset, users=users, partition=partition)

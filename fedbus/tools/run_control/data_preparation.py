@@ -8,7 +8,7 @@ reading, in ``image_preparation.py``.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -25,6 +25,7 @@ from fedbus.data.examples import Examples, standardise, write_examples
 from fedbus.data.findings import Finding
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.text_files import Texts
+from fedbus.data.images.image_sources import ImageSource, origin_of
 from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.earlier import EarlierDataset, read_earlier
 from fedbus.data.preparing.options import Preparation
@@ -58,8 +59,16 @@ _ADVICE_WITH_PATH = re.compile("write .* with this command|prepare it: |prepare 
 Such advice is recognised only by its wording, so this pattern has to change with those messages."""
 
 
-def prepare_data(request: Preparation, *, progress: Progress = lambda label, done, total: None) -> PreparedData:
+Divide = Callable[[Sequence[ImageSource], Sequence[ImageSource]], Sequence[list[ImageSource]]]
+"""Takes all photos of a source and those of a held-out source. Returns the photos to train on and to hold out."""
+
+
+def prepare_data(
+    request: Preparation, *, progress: Progress = lambda label, done, total: None, divide: Divide | None = None
+) -> PreparedData:
     """Read a source and write it as a dataset. An existing dataset is replaced once the new examples could be read.
+
+    ``divide`` decides on the sides of photos in folders, unless an option does.
 
     Raises PreparationError, TableError, TextError or another FedbusError if the source cannot be read or does not fit
     the options or the model. Raises QuestionError if the source can be read in several ways.
@@ -80,9 +89,9 @@ def prepare_data(request: Preparation, *, progress: Progress = lambda label, don
 
         try:
             unpacked = replace(request, source=source, held_out=held_out, name=dataset_name(request))
-            prepared = _prepare(unpacked, progress)
+            prepared = _prepare(unpacked, progress, divide)
             if again := _with_found_persons(unpacked, prepared.manifests[0].findings):
-                prepared = _prepare(again, progress)
+                prepared = _prepare(again, progress, divide)
         except FedbusError as error:
             if advice(error.hint) == error.hint:
                 raise
@@ -137,7 +146,7 @@ def _check_options(request: Preparation, earlier: EarlierDataset | None) -> None
         raise PreparationError(f"{option} applies only if a fraction is held out", hint="use it with --held-out 0.2")
 
 
-def _prepare(request: Preparation, progress: Progress) -> PreparedData:
+def _prepare(request: Preparation, progress: Progress, divide: Divide | None) -> PreparedData:
     """Prepare a source that is no archive."""
     share = request.held_out if isinstance(request.held_out, float) else None
     held_out_source = None if isinstance(request.held_out, float) else request.held_out
@@ -145,6 +154,8 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     _check_options(request, earlier)
     # Notes are sentences for the user. As keys that ``setdefault`` adds, they are kept once each, in order.
     notes: dict[str, None] = {}
+    # A source can come divided into training and test data. That division stays unless an option asks for another.
+    keeps_parts = share is None and not (request.split or request.latest)
     contents = read_sources(
         request.source,
         held_out_source,
@@ -154,8 +165,8 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
         # With an earlier table's schema, the reader need not guess what a table is for, and takes its rows as the
         # examples.
         has_schema=earlier is not None and earlier.table is not None,
-        # A source can come divided into training and test data. That division stays unless an option asks for another.
-        own_parts=share is None and not (request.split or request.latest),
+        own_parts=keeps_parts,
+        merges_photos=keeps_parts and divide is not None,
         note=notes.setdefault,
     )
     if share is None and len(contents) == 1:
@@ -164,6 +175,11 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     # Images are read as a list of their files. All other content has a class of its own.
     images = [content for content in contents if isinstance(content, list)]
     if len(images) == len(contents):
+        # The rows of a table may name persons, whom only the usual split keeps whole.
+        if divide and keeps_parts and origin_of(images[0]) is None:
+            images = list(divide(images[0], images[1] if len(images) > 1 else ()))
+            contents = [*images]
+            share = None
         prepared = prepare_images(request, images, share, earlier, progress, notes.setdefault)
     elif images:
         raise PreparationError("--held-out and the source must both be images, or both be tables or texts")

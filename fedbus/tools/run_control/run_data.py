@@ -13,9 +13,9 @@ from fedbus.agents.core.schemas.run_config import OWN_LABELLER, RunConfig
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.runtime.location import read_edge
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
-from fedbus.bus.schemas.values import MAX_USERS
+from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_USERS
 from fedbus.data.dataset import USERS, Dataset, load_dataset
-from fedbus.data.partition import including, partition
+from fedbus.data.partition import Partition, including, including_own, partition
 from fedbus.data.true_classes import has_true_classes
 from fedbus.data.unseen_things import unseen_photos
 from fedbus.tools.run_control.data_checks import (
@@ -26,7 +26,6 @@ from fedbus.tools.run_control.data_checks import (
     check_labelled,
     check_schema,
 )
-from fedbus.tools.run_control.data_defaults import users_in
 from fedbus.tools.run_control.data_findings import doubtful_findings
 from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.scored_rows import scored_rows
@@ -144,11 +143,7 @@ def read_data(
     at_edges = _users_at_edges(config.users, sources, manifest, users) if manifest else ()
     # The users who are not at an edge site each get a share of the server's dataset.
     simulated = config.users - len(at_edges)
-    owned: Sequence[Sequence[int]] = []
-    if simulated:
-        owned = partition(users, simulated, config.images_per_user, sources.partition, seed=config.seed)
-        if not users_in(users.manifest):
-            owned = including(owned, [true.photo for true in sources.true_labels])
+    owned = examples_of_users(users, simulated, config, sources) if simulated else []
 
     check_labelled(held_out, evaluated_on, range(len(held_out)), "evaluation needs")
     has_labeller = config.labelling.provider != "truth"
@@ -178,6 +173,16 @@ def read_data(
         true_labels=sources.true_labels,
         scored=scored_rows(config, sources, held_out),
     )
+
+
+def examples_of_users(dataset: Dataset, users: int, config: RunConfig, sources: RunSources) -> Partition:
+    """Partition a dataset. Photos with true labels take the place of others, but stay with their owners."""
+    owned = partition(dataset, users, config.images_per_user, sources.partition, seed=config.seed)
+    wanted = [true.photo for true in sources.true_labels]
+    if wanted and sources.partition.startswith("by-"):
+        whole = partition(dataset, users, MAX_EXAMPLES_PER_USER, sources.partition, seed=config.seed)
+        return including_own(owned, whole, wanted)
+    return including(owned, wanted)
 
 
 def _load_held_out(sources: RunSources) -> Dataset:

@@ -7,37 +7,38 @@ from __future__ import annotations
 
 import hashlib
 import math
-import random
-from collections import defaultdict
+from collections import Counter
 from collections.abc import Iterable, Sequence
-from itertools import islice
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.errors import FedbusError
-from fedbus.data.dataset import DatasetManifest, ExampleEntry
 from fedbus.data.errors import PreparationError
 from fedbus.data.file_access import files_below
-from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, WHOLE
-from fedbus.data.image_format import ImageFormat
+from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
 from fedbus.data.images.decoding import read_shape
+from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.images.recognising import image_suffixes
-from fedbus.data.preparing.folder_layout import find_parts
-from fedbus.data.true_classes import classes_of_folders, spelling_hint
-from fedbus.data.wording import number_of, some_of
+from fedbus.data.preparing.class_folders import SKIPPED_HIDDEN
+from fedbus.data.preparing.folder_layout import parts_of_files
+from fedbus.data.true_classes import classes_of_folders, listing_of, spelling_hint
+from fedbus.data.wording import number_of, printable, some_of
 from fedbus.tools.cli.shared.console import print_progress
+from fedbus.tools.cli.shared.preparation_progress import progress_of_steps
+from fedbus.tools.review.known_photos import KnownPhotos
 from fedbus.tools.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
+from fedbus.tools.starting.photo_sides import Division
 from fedbus.tools.starting.true_labels import labels_of_folders
 
 TRAINED_PER_HELD_OUT = 4
 """A fifth of the photos is held out."""
 MOST_TRAINED = 20_000
 """The most photos for training if no number of users is given. A thousand users would get as many."""
-_DRAWN_PER_USED = 10
-"""So many photos are opened for each that the job needs, because few of them may have a true class."""
+_SEED = 0
 _NAME_END = 60
-"""Characters that a numbered link keeps of its photo's name. With four bytes each, they still fit into a file name."""
+"""Characters that a renamed link keeps of its photo's name. With four bytes each, they still fit into a file name."""
 
 
 class JobSize(NamedTuple):
@@ -60,59 +61,72 @@ class JobSize(NamedTuple):
 def own_photos(
     folder: Path, size: JobSize, classes: Sequence[str] = (), *, are_own_classes: bool = False
 ) -> tuple[Path, JobSize]:
-    """Return a folder with links to a random choice of the photos, and the size of the job for which they suffice.
+    """Return a folder with links to a sample of the photos, and the size of the job for which they suffice.
 
-    A division such as ``train/`` and ``test/`` is kept. Held-out photos always keep their folders. If some of these
-    name ``classes``, only those are held out, because the demo would score no others. Training photos with
-    true labels are chosen first, and keep their folders too.
+    ``Division`` decides on the sides. Held-out photos always keep their folders. If some of these name ``classes``,
+    only those are held out, because the demo would score no others. Training photos with a person's labels are chosen
+    first, and those in class folders keep these too.
 
     Raises:
         PreparationError: the photos do not suffice for one user, or none can be held out.
     """
     root = folder.resolve()
-    photos = _shuffled_photos(root)
-    parts = _by_part(photos)
-    for_evaluation = parts[TEST] or parts[VALIDATION]
-    is_divided = bool(parts[TRAIN] and for_evaluation)
+    paths = _photos_in(root)
+    photos = [ImageSource(name, None, partial(image_file, root / path)) for name, path in paths.items()]
+    parts = {found.part for found in parts_of_files(list(paths), classes).values()}
+    is_divided = TRAIN in parts and not parts.isdisjoint((TEST, VALIDATION))
+    if not is_divided and (root / TRAIN).is_dir() and (root / TEST).is_dir() and TEST not in parts:
+        raise PreparationError(f"{folder} needs photos in both {TRAIN}/ and {TEST}/", hint="remove the empty one")
     notes: list[str] = []
-    candidates = parts[TRAIN] if is_divided else photos
-    labels = labels_of_folders(_listing(candidates, classes), notes.append, has_new_head=are_own_classes)
-    with_true_label = {candidates[index] for index in labels}
-    if is_divided:
-        held_out = _readable(root, _scored(for_evaluation, classes), size.held_out)
-        trained = _readable(root, sorted(candidates, key=lambda photo: photo not in with_true_label), size.trained)
-    else:
-        if (root / TRAIN).is_dir() and (root / TEST).is_dir():
-            raise PreparationError(f"{folder} needs photos in both {TRAIN}/ and {TEST}/", hint="remove the empty one")
-        trained, held_out = _divide(root, photos, size, classes)
-    if len(trained) < size.examples or not held_out:
-        photo_count = number_of(len(trained), "photos", commas=False)
+    with progress_of_steps() as progress:
+        known = KnownPhotos(root.name, photos, _SEED, progress)
+        known.read_lists(classes, notes.append)
+        test_size = partial(_test_size, size, are_own_classes=are_own_classes)
+        training, test = Division(known, classes, are_own_classes, _SEED, notes.append, progress, test_size).sides(
+            photos
+        )
+    for line in notes:
+        print_progress(line)
+    test = _scored(test, classes)[: size.held_out]
+
+    if len(training) < size.examples or not test:
+        photo_count = number_of(len(training), "photos", commas=False)
         raise PreparationError(
-            f"{folder} has {photo_count} for training, and {len(held_out)} to hold out",
+            f"{folder} has {photo_count} for training, and {len(test)} to hold out",
             hint=f"a user needs {size.examples}, and some more are held out; without PHOTOS=, you get examples",
         )
-    if size.users and len(trained) < size.trained:
-        users = len(trained) // size.examples
-        print_progress(f"each user needs {size.examples} photos, so the run has only {number_of(users, 'users')}")
+    if size.users and len(training) < size.trained:
+        # With own classes, the users share the remainder too.
+        users = (math.ceil if are_own_classes else math.floor)(len(training) / size.examples)
+        if users < size.users:
+            print_progress(f"a user takes {size.examples} photos, so the run has only {number_of(users, 'users')}")
         size = size._replace(users=users)
-        trained = trained[: size.trained]
+    known.remember(training[: size.trained], test)
+
+    notes = []
+    files = [photo.name for photo in training]
+    held_out_files = [photo.name for photo in test]
+    labels = labels_of_folders(
+        files, held_out_files, classes, notes.append, has_new_head=are_own_classes, counts_always=are_own_classes
+    )
+    trained = [paths[name] for name in files[: size.trained]]
+    held_out = [paths[name] for name in held_out_files]
     print_progress(
         f"of the {len(photos):,} photos in {folder}, {len(trained):,} are for training, "
         f"and {len(held_out):,} for testing"
     )
     # Folders that both parts have tell the report which things the users have seen.
-    if is_divided and _folder_names(trained) & _folder_names(held_out):
-        by_link = {photo: photo for photo in trained + held_out}
-    else:
-        # The demo might take the users' folders for owners, or for classes that the held-out photos lack.
-        loose = [photo for photo in trained if photo not in with_true_label]
-        by_link = {Path(TRAIN, name): photo for name, photo in _by_unique_name(loose).items()}
-        for photo in sorted(with_true_label.intersection(trained)):
-            by_link[_below(TRAIN, photo)] = photo
-        if notes and not with_true_label:
-            # The demo no longer sees that all photos were sorted.
-            print_progress(notes[0])
-        by_link |= {_below(TEST, photo): photo for photo in held_out}
+    has_own_test_set = all(found.part != TRAIN for found in parts_of_files(held_out_files, classes).values())
+    if is_divided and has_own_test_set and _folder_names(trained) & _folder_names(held_out):
+        return _linked(root, {photo: photo for photo in trained + held_out}), size
+    # The demo might take the users' folders for owners, or for classes that the held-out photos lack.
+    loose = [photo for index, photo in enumerate(trained) if index not in labels]
+    by_link = {Path(TRAIN, name): photo for name, photo in _by_unique_name(loose).items()}
+    by_link |= {_below(TRAIN, photo): photo for index, photo in enumerate(trained) if index in labels}
+    by_link |= {_below(TEST, photo): photo for photo in held_out}
+    if notes and not labels:
+        # The demo no longer sees the folders.
+        print_progress(notes[0])
     return _linked(root, by_link), size
 
 
@@ -121,64 +135,44 @@ def _below(part: str, photo: Path) -> Path:
     return photo if photo.parts[0] == part else part / photo
 
 
-def _shuffled_photos(root: Path) -> list[Path]:
-    """Return the relative paths of the photos below a folder, in a random order that is always the same."""
+def _photos_in(root: Path) -> dict[str, Path]:
+    """Return the relative paths of the readable photos below a folder, by their printable names. Report the others."""
     suffixes = image_suffixes()
-    files = (path for path, problem in files_below(root, leave_out=cache_folder()) if not problem)
-    photos = sorted(path.relative_to(root) for path in files if path.suffix.lower() in suffixes)
-    random.Random(0).shuffle(photos)
+    hidden: list[Path] = []
+    photos = {}
+    for path, problem in files_below(root, leave_out=cache_folder(), hidden=hidden.append):
+        if problem:
+            print_progress(f"skipped {str(path)!r}: {problem}")
+        elif path.suffix.lower() in suffixes and _is_image(path):
+            photos[printable(path.relative_to(root).as_posix())] = path.relative_to(root)
+    if names := sorted({path.name for path in hidden if path.is_dir() or path.suffix.lower() in suffixes}):
+        print_progress(f"{SKIPPED_HIDDEN}: {some_of(names)}")
     return photos
-
-
-def _by_part(photos: Sequence[Path]) -> defaultdict[str, list[Path]]:
-    part_of = find_parts({photo.parent.parts for photo in photos})
-    parts = defaultdict(list)
-    for photo in photos:
-        parts[part_of.get(photo.parent.parts, WHOLE)].append(photo)
-    return parts
 
 
 def _folder_names(photos: Iterable[Path]) -> set[str]:
     return {photo.parent.name for photo in photos}
 
 
-def _divide(root: Path, photos: list[Path], size: JobSize, classes: Sequence[str]) -> tuple[list[Path], list[Path]]:
-    """Return photos for training and photos to hold out."""
-    drawn = _readable(root, photos, _DRAWN_PER_USED * (size.trained + size.held_out))
-    scored = _scored(drawn, classes)
-    count = max(1, len(scored) // (TRAINED_PER_HELD_OUT + 1))
-    count = min(count, size.held_out)
-    users, remainder = divmod(len(drawn) - count, size.examples)
-    if size.users and 0 < users < size.users:
+def _test_size(size: JobSize, candidates: int, total: int, *, are_own_classes: bool) -> int:
+    """Return how many of the candidates to hold out."""
+    count = min(max(1, candidates // (TRAINED_PER_HELD_OUT + 1)), size.held_out)
+    users, remainder = divmod(total - count, size.examples)
+    if size.users and 0 < users < size.users and not are_own_classes:
         # Photos that suffice for no further user are held out too, but half of those with a class must train.
-        count = min(count + remainder, len(scored) // 2)
-    held_out = scored[:count]
-    taken = set(held_out)
-    trained = [photo for photo in drawn if photo not in taken]
-    return trained[: size.trained], held_out
+        return min(count + remainder, candidates // 2)
+    return count
 
 
-def _scored(photos: list[Path], classes: Sequence[str]) -> list[Path]:
+def _scored(photos: list[ImageSource], classes: Sequence[str]) -> list[ImageSource]:
     """Return the photos whose folders give their true class, or all if the folders do not name classes."""
-    folders = classes_of_folders(_listing(photos, classes))
+    folders = classes_of_folders(listing_of([photo.name for photo in photos], classes))
     if not folders.labels:
         return photos
     if folders.others:
         hint = spelling_hint(folders.others, classes)
         print_progress(f"no photos are held out from folders that name no class: {some_of(folders.others)}{hint}")
-    return [photo for photo in photos if str(photo) in folders.labels]
-
-
-def _listing(photos: Sequence[Path], classes: Sequence[str]) -> DatasetManifest:
-    """Return a manifest with only what is needed to judge the folders, because nothing is decoded yet."""
-    entries = tuple(ExampleEntry.model_construct(id=str(photo), source=photo.as_posix()) for photo in photos)
-    return DatasetManifest.model_construct(
-        name="", licence="", notice="", image=ImageFormat(size=1, channels=3), classes=tuple(classes), entries=entries
-    )
-
-
-def _readable(root: Path, photos: Iterable[Path], most: int) -> list[Path]:
-    return list(islice((photo for photo in photos if _is_image(root / photo)), most))
+    return [photo for photo in photos if photo.name in folders.labels]
 
 
 def _is_image(path: Path) -> bool:
@@ -191,17 +185,21 @@ def _is_image(path: Path) -> bool:
 
 
 def _by_unique_name(photos: list[Path]) -> dict[str, Path]:
-    """Name photos for a single folder. If any share their name, all get a number."""
-    names = {photo.name.casefold() for photo in photos}
-    if len(names) == len(photos):
-        return {photo.name: photo for photo in photos}
-    return {f"{number}-{photo.name[-_NAME_END:]}": photo for number, photo in enumerate(sorted(photos))}
+    """Name photos for a single folder. Those that share a name get a digest of their path before it."""
+    counts = Counter(photo.name.casefold() for photo in photos)
+
+    def name_of(photo: Path) -> str:
+        if counts[photo.name.casefold()] == 1:
+            return photo.name
+        return f"{hashlib.sha256(bytes(photo)).hexdigest()[:8]}-{photo.name[-_NAME_END:]}"
+
+    return {name_of(photo): photo for photo in photos}
 
 
 def _linked(root: Path, by_link: dict[Path, Path]) -> Path:
     """Return a folder with these links to photos below ``root``."""
     # The same photos get the same folder, so that an interrupted demo continues.
-    digest = hashlib.sha256(repr((root, by_link)).encode()).hexdigest()
+    digest = hashlib.sha256(repr((root, sorted(by_link.items()))).encode()).hexdigest()
     links = cache_folder() / "photos" / digest[:12] / root.name
     for name, photo in by_link.items():
         link = links / name

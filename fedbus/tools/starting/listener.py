@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from fedbus.bus.errors import FedbusError
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.wording import Progress
+from fedbus.data.wording import Progress, number_of, some_of
 from fedbus.tools.run_control.prepared_data import PreparedData
 from fedbus.tools.simulation.blocking import run_to_end
 
@@ -50,6 +50,8 @@ class PreparationListener:
         if has_labels:
             for line in data.notes:
                 self.note(line)
+        elif skipped := [entry.source for manifest in data.manifests for entry in manifest.skipped]:
+            self.note(f"skipped {number_of(len(skipped), 'files')}: {some_of(skipped)}")
         # The first manifest is that of the training data.
         for finding in data.manifests[0].findings:
             if has_labels or finding.kind != "labels":

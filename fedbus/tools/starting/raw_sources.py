@@ -2,31 +2,42 @@
 
 from __future__ import annotations
 
+import hashlib
 import zipfile
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
+from functools import partial
 from pathlib import Path
 
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.class_names import FolderLookup, labels_in, sorted_names
-from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS
+from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, remove_dataset
 from fedbus.data.errors import PreparationError, QuestionError
+from fedbus.data.file_access import files_below
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.part_names import TEST
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.images.recognising import image_suffixes
+from fedbus.data.preparing.class_folders import SKIPPED_HIDDEN
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
+from fedbus.tools.review.known_photos import KnownPhotos
 from fedbus.tools.run_control.data_preparation import prepare_data
-from fedbus.tools.run_control.prepared_data import PreparedData
+from fedbus.tools.run_control.prepared_data import PreparedData, dataset_folders, dataset_name
 from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from fedbus.tools.run_control.pretrained_input import check_input
 from fedbus.tools.starting.listener import PreparationListener
+from fedbus.tools.starting.photo_sides import Division, Photos
+
+_STAMP = ".fedbus-photos"
+"""File beside the datasets, with a digest of the paths, sizes and times of the files that they were made from."""
 
 
 def is_raw(data: Path | None) -> bool:
@@ -75,17 +86,53 @@ def prepare_raw(
         if not has_labels:
             preparation = _with_sorted_test_part(preparation, artifacts)
     preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE)
+    model_classes = load_manifest(artifacts, verify=False).model.classes if artifacts else ()
+    _forget_changed_photos(preparation)
+    about_sides: list[str] = []
     with listener.reading(preparation) as progress:
+
+        def divide(photos: Photos, separate: Photos) -> Sequence[list[ImageSource]]:
+            names = model_classes or labels_in(photos)
+            known = KnownPhotos(dataset_name(preparation), [*photos, *separate], preparation.seed, progress)
+            known.read_lists(names, about_sides.append)
+            division = Division(known, names, classes is not None, preparation.seed, about_sides.append, progress)
+            sides = division.sides(photos, separate)
+            known.remember(*sides)
+            return sides
+
+        prepare = partial(prepare_data, progress=progress, divide=None if has_labels else divide)
         try:
-            data = prepare_data(preparation, progress=progress)
+            data = prepare(preparation)
         except QuestionError as question:
             if has_labels or artifacts is None or question.option != "classes-from":
                 raise
             # The model's classes answer which folders are classes.
-            known_classes = load_manifest(artifacts, verify=False).model.classes
-            data = prepare_data(replace(preparation, known_classes=known_classes), progress=progress)
+            data = prepare(replace(preparation, known_classes=model_classes))
     listener.prepared(preparation, data, has_labels=has_labels)
-    return data, artifacts
+    hidden = [line for line in data.notes if line.startswith(SKIPPED_HIDDEN) and not has_labels]
+    for line in dict.fromkeys([*hidden, *about_sides]):
+        listener.note(line)
+    return replace(data, notes=(*data.notes, *dict.fromkeys(about_sides))), artifacts
+
+
+def _forget_changed_photos(preparation: Preparation) -> None:
+    """Remove an earlier run's datasets if the photos have changed. A preparation knows a photo only by its name."""
+    sources = [path for path in (preparation.source, preparation.held_out) if isinstance(path, Path)]
+    if not any(map(may_have_photos, sources)):
+        return
+    digest = hashlib.sha256()
+    for source in sources:
+        below = (file.path for file in files_below(source, leave_out=preparation.out))
+        for path in below if source.is_dir() else [source]:
+            with suppress(OSError):
+                status = path.stat()
+                digest.update(repr((path.absolute(), status.st_size, status.st_mtime_ns, status.st_ino)).encode())
+    stamp = preparation.out / _STAMP
+    if stamp.is_file() and stamp.read_text() != digest.hexdigest():
+        for folder in dataset_folders(preparation.out, both=True):
+            remove_dataset(folder)
+    preparation.out.mkdir(parents=True, exist_ok=True)
+    write_atomically(stamp, digest.hexdigest().encode())
 
 
 def _with_sorted_test_part(preparation: Preparation, artifacts: Path) -> Preparation:

@@ -205,8 +205,10 @@ class ServerData:
         scheme = None if written_scheme is None else str(written_scheme or "")
 
         dataset = manifest_in(data)
-        if fields.CLASSES in draft and users is None and examples is None:
-            chosen = partition_of_all(dataset, scheme)
+        # With a paid labeller, a chosen size also limits the cost.
+        is_limited = draft.written(fields.LABELLER) == "openai" and (users or examples)
+        if fields.CLASSES in draft and not (is_limited and _needed_examples(draft) < len(dataset.entries)):
+            chosen = partition_of_all(dataset, scheme, users=users, examples=examples)
         else:
             chosen = partition_for(
                 dataset, users=users, examples=examples, partition=scheme, has_labeller=_has_labeller(draft)

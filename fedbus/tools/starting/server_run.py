@@ -66,7 +66,7 @@ class RunOnServer(RunKind):
         if code:
             return with_code(run, code)
         note_crop(run, self._workspace.note_once)
-        return with_true_labels(run, self._workspace.note_once)
+        return with_true_labels(run, self._workspace.note_once, has_own_classes=has_own_classes)
 
     def label(self, run: PreparedRun) -> None:
         """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels."""

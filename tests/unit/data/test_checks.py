@@ -632,6 +632,20 @@ def test_hours_that_start_again_are_no_series(r):
     assert findings(plain(r, hour=hour, label=hour + r.normal(0, 5, N))) == ()
 
 
+@pytest.mark.parametrize("folders", [("", ""), ("ill", "well")], ids=["loose", "in classes"])
+@pytest.mark.parametrize("name", ["sketch-of-{}.png", "{}.png"])
+def test_line_drawings_beside_photos_are_no_masks(folders, name, r):
+    for number in range(24):
+        folder = Path("scans", folders[number % 2])
+        folder.mkdir(parents=True, exist_ok=True)
+        photo = Image.fromarray(r.integers(0, 256, (8, 8), np.uint8)).resize((96, 96), Image.Resampling.BICUBIC)
+        photo.save(folder / f"{number}.jpg")
+        drawing = Image.new("L", (96, 96), 255)
+        ImageDraw.Draw(drawing).line(r.integers(0, 96, 6).tolist(), fill=0)
+        drawing.save(folder / name.format(number))
+    assert "masks" not in [finding.kind for finding in findings("scans")]
+
+
 def test_masks_in_a_folder_of_their_own(r):
     Path("scans/outlines").mkdir(parents=True)
     for _, number, _ in photos(r):

@@ -34,7 +34,13 @@ from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import PreparationError
 from fedbus.tools.analysis.saved_report import save_report
-from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
+from fedbus.tools.cli.demo.demo_folder import (
+    LOG_FOLDER,
+    STATE_FOLDER,
+    demo_folder,
+    keep_or_restart,
+    remove_earlier_logs,
+)
 from fedbus.tools.cli.demo.demo_outputs import export_round, keep_for_export, record_demo, written_models
 from fedbus.tools.cli.demo.demo_summary import closing_lines
 from fedbus.tools.cli.demo.expected_time import expected_time
@@ -135,9 +141,8 @@ def demo(
     # Building and storing a model allocates many arrays of some megabytes.
     keep_freed_memory()
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
-    with demo_folder(out, request.draft.as_tables()) as (run, out, continues), ExitStack() as until_start:
-        if continues:
-            console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
+    with demo_folder(out, request.draft.as_tables()) as folder, ExitStack() as until_start:
+        run, out, continues = folder
         # A labeller must also label the held-out examples of data that are not prepared yet, which adds to the expected
         # time.
         labels_held_out = is_raw(data) and labelling.provider != "truth"
@@ -172,7 +177,7 @@ def demo(
         read = read_sources(config, sources, verify_model=False)
         passes = passing_photos(read, labelling) if is_one_pass else nullcontext()
         del read
-        if not continues:
+        if not keep_or_restart(folder, sources):
             remove_earlier_logs(out)
         work = _demo(
             run,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import json
 import os
 import re
@@ -22,9 +23,11 @@ from fedbus.bus.process.files import is_temporary, remove_half_written, write_at
 from fedbus.bus.process.outputs import Output, OutputTakenError
 from fedbus.bus.process.private import private_folder
 from fedbus.tools.cli.demo.demo_outputs import check_demo_outputs
-from fedbus.tools.cli.shared.console import print_notice
+from fedbus.tools.cli.shared.console import console, print_notice
+from fedbus.tools.run_control.manifest_cache import manifest_in
 from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_lookup import DATA_FOLDER, RECORDING
+from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.system import AGENTS
 from fedbus.tools.system.local_system import files_of_system
@@ -50,13 +53,17 @@ class DemoFolder(NamedTuple):
 
 
 class _Demo(BaseModel):
-    """A demo that has not ended: its run, its options, and the process that carries it out."""
+    """A demo that has not ended: its run, its options, and the process that carries it out.
+
+    ``inputs`` is a digest of its examples and of a person's labels, once these are prepared.
+    """
 
     model_config = ConfigDict(frozen=True)
 
     run: str
     options: dict[str, str]
     process: int
+    inputs: str | None = None
 
     def is_running(self) -> bool:
         """Return whether its process runs."""
@@ -92,9 +99,9 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     _check_working_files(demo.out)
     if not demo.continues:
         _start_afresh(demo.out)
-    state = private_folder(demo.out / STATE_FOLDER)
-    record = _Demo(run=demo.run, options=options, process=os.getpid())
-    write_atomically(state / _COMMAND, record.model_dump_json().encode())
+    earlier = _unfinished_demo(demo.out)
+    inputs = earlier.inputs if earlier else None
+    _save(demo.out, _Demo(run=demo.run, options=options, process=os.getpid(), inputs=inputs))
     # With ``--out .``, a folder of this name may have the operator's own data.
     had_data = (demo.out / DATA_FOLDER).exists()
     try:
@@ -107,6 +114,35 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
         _remove_state(demo.out)
         raise
     _remove_state(demo.out)
+
+
+def keep_or_restart(demo: DemoFolder, sources: RunSources) -> bool:
+    """Return whether an interrupted run goes on. It starts again if it lacks these examples or labels, and says so."""
+    record = _unfinished_demo(demo.out)
+    assert record is not None
+    inputs = _digest_of(sources)
+    # Without a digest, the run has either not started, or is from a version that kept none.
+    is_current = record.inputs == inputs if record.inputs else not any(true.is_reviewed for true in sources.true_labels)
+    if demo.continues and is_current:
+        console.print(f"{demo.run}: continuing this run, which was interrupted", soft_wrap=True)
+    elif demo.continues:
+        console.print(f"{demo.run}: starting this run again, with the present data and labels", soft_wrap=True)
+        _remove_state(demo.out)
+    _save(demo.out, record.model_copy(update={"inputs": inputs}))
+    return demo.continues and is_current
+
+
+def _digest_of(sources: RunSources) -> str:
+    digest = hashlib.sha256(repr(sources.true_labels).encode())
+    for folder in sources.datasets:
+        manifest = manifest_in(folder)
+        digest.update(manifest.model_dump_json(include={"classes", "entries"}).encode())
+        digest.update("".join(part.sha256 for part in manifest.parts).encode())
+    return digest.hexdigest()
+
+
+def _save(out: Path, record: _Demo) -> None:
+    write_atomically(private_folder(out / STATE_FOLDER) / _COMMAND, record.model_dump_json().encode())
 
 
 def remove_earlier_logs(out: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from random import Random
 
 import pytest
 from PIL import Image
@@ -17,7 +18,9 @@ def write(root: Path, counts: dict[str, int]) -> Path:
     for folder, count in counts.items():
         (root / folder).mkdir(parents=True, exist_ok=True)
         for number in range(count):
-            Image.new("RGB", (8, 8)).save(root / folder / f"{number}.png")
+            Image.frombytes("RGB", (8, 8), Random(f"{folder} {number}").randbytes(192)).save(
+                root / folder / f"{number}.png"
+            )
     return root
 
 
@@ -55,7 +58,7 @@ def test_own_classes_use_every_photo_and_hold_out_those_with_a_true_class(tmp_pa
 @pytest.mark.parametrize("part", ["test", "val"])
 def test_a_division_is_kept_with_its_folders(tmp_path: Path, part: str) -> None:
     held_out = {f"{part}/{name}": 6 for name in ("Fruit/Apple", "Leek", "Milk")}
-    write(tmp_path, {"train/Fruit/Apple": 24, "icons": 3, **held_out})
+    write(tmp_path, {"train/Fruit/Apple": 24, **held_out})
     links, size = own_photos(tmp_path, JobSize(100), CLASSES)
     assert (size.users, sizes(links)) == (1, {"train": 20, part: 12})
     for link in links.rglob("*.png"):
@@ -87,6 +90,25 @@ def test_a_small_job_finds_enough_photos_with_a_true_class(tmp_path: Path) -> No
 def test_too_few_photos_are_refused(tmp_path: Path, counts: dict[str, int]) -> None:
     with pytest.raises(PreparationError, match="photos"):
         own_photos(write(tmp_path, counts), JobSize(1))
+
+
+def test_with_own_classes_the_users_share_the_remainder(tmp_path: Path) -> None:
+    links, size = own_photos(write(tmp_path, {".": 71}), JobSize(10), CLASSES, are_own_classes=True)
+    assert (size.users, sizes(links)) == (3, {"train": 57, "test": 14})
+
+
+@pytest.mark.parametrize("counts", [{"apple": 5, "leek": 5}, {"train/apple": 15, "train/leek": 15}, {"apple": 30}])
+def test_sorted_photos_that_are_no_test_set_are_trained_on(tmp_path: Path, counts: dict[str, int]) -> None:
+    links, _ = own_photos(write(tmp_path, {**counts, "unsorted": 40}), JobSize(None), CLASSES, are_own_classes=True)
+    assert len(list(links.glob("train/*/*"))) == sum(counts.values())
+    assert sizes(links)["test"] == (40 + sum(counts.values())) // 5
+
+
+def test_a_small_job_leaves_photos_for_the_test_set_of_a_large_one(tmp_path: Path) -> None:
+    small, _ = own_photos(write(tmp_path, {".": 100}), JobSize(1))
+    large, _ = own_photos(tmp_path, JobSize(None))
+    assert sizes(large) == {"train": 80, "test": 20}
+    assert all((large / link.relative_to(small)).exists() for link in small.glob("*/*"))
 
 
 def test_photos_with_true_labels_are_chosen_first_and_keep_their_folders(tmp_path: Path) -> None:
