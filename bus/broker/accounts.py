@@ -159,8 +159,9 @@ def _inboxes(role: str) -> str:
 def _widest(subjects: Iterable[str]) -> list[str]:
     """Leave out the subjects that another one covers. A message that matches two imports would be sent twice."""
     unique = list(dict.fromkeys(subjects))
+    filters = [subject for subject in unique if "*" in subject or ">" in subject]
 
     def is_covered(subject: str) -> bool:
-        return any(covers(other, subject) for other in unique if other != subject)
+        return any(covers(other, subject) for other in filters if other != subject)
 
     return [subject for subject in unique if not is_covered(subject)]

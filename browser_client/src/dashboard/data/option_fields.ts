@@ -44,6 +44,7 @@ const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     [SMALL_MODEL]: 'a small model',
     'timm/mobilenetv3_small_100.lamb_in1k': 'MobileNet, for few photos',
     'google/vit-base-patch16-224': 'ViT-base',
+    'google/siglip2-base-patch16-224': 'SigLIP 2, the most accurate',
     'facebook/dinov2-small': 'DINOv2-small, a quarter of the size',
   },
   labeller: {

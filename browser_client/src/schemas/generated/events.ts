@@ -248,6 +248,7 @@ export const ModelEvaluated = record({
   users: withDefault(list(text()), []),
   by_code: withDefault(flag, false),
   evaluator: optional(text()),
+  runtime: optional(text()),
   calibration: optional(list(CalibrationGroup)),
 });
 export type ModelEvaluated = Checked<typeof ModelEvaluated>;
