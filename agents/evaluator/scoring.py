@@ -34,6 +34,7 @@ class HeldOutScorer:
             images of other classes for this one once they carry the attack's trigger, a patch of pixels.
         unseen: the indices of the photos of things that no user has. The scores also count these separately.
         keeps_predictions: whether the scores include the predicted class of each example, and its label's rivals.
+        runtime: the library that computes the engine's frozen layers, if it is not the engine's own.
         values: the most input values, such as pixels, in one batch.
 
     Attributes:
@@ -53,12 +54,14 @@ class HeldOutScorer:
         backdoor: int | None = None,
         unseen: Sequence[int] = (),
         keeps_predictions: bool = False,
+        runtime: str | None = None,
         values: int = BATCH_VALUES,
     ) -> None:
         self.classes = classes
         self._batch_values = values
         self._engine = engine
         self._keeps_predictions = keeps_predictions
+        self._runtime = runtime
         self._task_type = task_type
         self.examples = examples
         self._is_unseen = np.isin(np.arange(len(labels)), unseen)
@@ -116,7 +119,7 @@ class HeldOutScorer:
         return self._task_type.scores(outputs, labels)
 
     def _scores_of(self, outputs: NDArray[np.float32]) -> ModelScores:
-        scores = self._task_type.scores(outputs, self.labels)
+        scores = replace(self._task_type.scores(outputs, self.labels), runtime=self._runtime)
         if self._keeps_predictions:
             scores = scores.with_predictions(predicted_classes(outputs).tolist())
             if scores.fit is None:

@@ -293,6 +293,7 @@ class Evaluator:
             backdoor=dataset.backdoor,
             unseen=dataset.unseen,
             keeps_predictions=dataset.keeps_predictions,
+            runtime=engine.runtime,
         )
 
 

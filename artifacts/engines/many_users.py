@@ -76,6 +76,7 @@ class ManyUsersEngine:
         self._threads = threads
         self._single = StepEngine(manifest, files, threads=threads)
         """The ordinary engine. Its `task_feeds` keep what all users share: initial parameters and learning rate."""
+        self._single.use_fastest_runtime()
         self.features = self._single.features
         self.predict = self._single.predict
         self._model: onnx.ModelProto | None = None

@@ -7,9 +7,10 @@ each batch, and `parameters` at the end.
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.artifacts.engines.runtimes import fastest_runtime
 from fedbus.artifacts.engines.sessions import (
     Floats,
     InferenceSession,
@@ -27,10 +29,15 @@ from fedbus.artifacts.engines.sessions import (
     rate_of_task,
 )
 from fedbus.artifacts.errors import EngineError
-from fedbus.artifacts.graph_names import ANCHOR, FEATURES, INPUTS, PARAMETERS, RATE, STATE, STEP, TARGETS
+from fedbus.artifacts.graph_names import ANCHOR, FEATURES, PARAMETERS, RATE, STATE, STEP, TARGETS
 from fedbus.artifacts.manifest import VIT_PREFIX, WEIGHTS_FILE, ArtifactManifest, StepSpec
 from fedbus.bus.process.files import link_or_copy
 from fedbus.bus.process.temporary_folders import temporary_folder
+
+log = logging.getLogger(__name__)
+
+Backbone = Callable[[Floats], Floats]
+"""Computes the features of a batch."""
 
 
 class StepEngine(SessionEngine):
@@ -50,19 +57,30 @@ class StepEngine(SessionEngine):
             self._step = InferenceSession(paths["step"], self.options)
         self._feeds: dict[str, Any] = {}
         self._files = files
-        self._thinned: dict[int, InferenceSession] = {}
-        self._opening_prefix = threading.Lock()
+        self._runtime: str | None = None
+        self._callers = 1
+        self._backbones: dict[int, Backbone] = {}
+        """The open backbones by their thinning."""
+        self._opening_backbone = threading.Lock()
+
+    def use_fastest_runtime(self, callers: int = 1) -> str | None:
+        """Choose the runtime of the frozen backbone before its first use. Return its name, or None for onnxruntime.
+
+        `callers` is the number of threads that will call `features` at the same time.
+        """
+        self._runtime = fastest_runtime(self.manifest)
+        self._callers = callers
+        return self._runtime
 
     def features(self, inputs: Floats) -> Floats:
         """Return the activations of the frozen backbone. Several threads may call this at the same time.
 
         The first call opens the backbone, which a caller that finds all features in a cache never needs.
         """
-        with self._opening_prefix:
-            if self._prefix is None and "prefix" in self._files:
-                with opening(), beside_weights(self._files) as paths:
-                    self._prefix = InferenceSession(paths["prefix"], self.options)
-        return super().features(inputs)
+        check_batch(inputs, self.manifest.model.input_shape)
+        if "prefix" not in self._files:
+            return inputs
+        return np.concatenate(list(map(self._backbone(thinning=1), self._parts(inputs))))
 
     def thinned_features(self, inputs: Floats, thinning: int = 2) -> Floats:
         """Return the features of images from one in 2 or 4 patches, which is faster for augmented copies.
@@ -72,18 +90,48 @@ class StepEngine(SessionEngine):
         """
         if VIT_PREFIX not in self.manifest.files:
             return self.features(inputs)
-        if thinning not in self._thinned:
-            self._thinned[thinning] = self._open_thinned(thinning)
-        features: Floats = self._thinned[thinning].run(None, {INPUTS: inputs})[0]
-        return features
+        return self._backbone(thinning)(inputs)
 
-    def _open_thinned(self, thinning: int) -> InferenceSession:
+    def _backbone(self, thinning: int) -> Backbone:
+        with self._opening_backbone:
+            if thinning not in self._backbones:
+                with opening():
+                    backbone = self._in_onnxruntime(thinning)
+                self._backbones[thinning] = self._in_runtime(backbone, thinning) if self._runtime else backbone
+            return self._backbones[thinning]
+
+    def _in_runtime(self, reference: Backbone, thinning: int) -> Backbone:
+        """Return the backbone in OpenVINO, or onnxruntime's `reference` unless the two give the same features."""
         # Imported here, because onnx loads slowly.
-        from fedbus.artifacts.engines.thinned import thinned_prefix
+        from fedbus.artifacts.engines.stored_encoder import read_stored_encoder
 
-        with opening():
+        encoder = read_stored_encoder(self._files["prefix"], self.manifest)
+        if encoder is None:
+            return reference
+        try:
+            # Imported here, because only large backbones need OpenVINO, and many machines lack it.
+            from fedbus.artifacts.engines.openvino_encoder import OpenvinoEncoder
+
+            threads = self.options.intra_op_num_threads
+            compiled = OpenvinoEncoder(encoder, threads=threads, callers=self._callers, thinning=thinning)
+            compiled.check_against(reference)
+        except (ImportError, RuntimeError) as error:
+            log.warning("the frozen layers run in the slower onnxruntime, because %s fails: %s", self._runtime, error)
+            return reference
+        return compiled.features
+
+    def _in_onnxruntime(self, thinning: int) -> Backbone:
+        if thinning == 1:
+            with beside_weights(self._files) as paths:
+                session = InferenceSession(paths["prefix"], self.options)
+        else:
+            # Imported here, because onnx loads slowly.
+            from fedbus.artifacts.engines.thinned import thinned_prefix
+
             graph = thinned_prefix(self._files["prefix"], self.manifest.images, thinning)
-            return InferenceSession(graph, self.options)
+            session = InferenceSession(graph, self.options)
+        name = session.get_inputs()[0].name
+        return lambda inputs: session.run(None, {name: inputs})[0]
 
     def begin(self, base: Floats, learning_rate: float | None) -> None:
         """Start a task: set parameters float32 [trainable_count] and learning rate, and reset the optimizer.

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 ONNXRUNTIME = "ORT_DISABLE_TELEMETRY"
 HUGGING_FACE = "HF_HUB_DISABLE_TELEMETRY"
@@ -35,6 +37,25 @@ def turn_off_usage_reports() -> None:
     # A program can import transformers before fedbus. The hub's library has then read its variable already.
     if constants := sys.modules.get("huggingface_hub.constants"):
         vars(constants)[HUGGING_FACE] = True
+
+
+@contextmanager
+def without_openvino_reports() -> Iterator[None]:
+    """Hide the package that sends OpenVINO's reports from a block that imports OpenVINO, which then uses a stub.
+
+    That package has no switch in the environment. It would store an id in the home folder, and report the import.
+    """
+    name = "openvino_telemetry"
+    is_imported = name in sys.modules
+    imported = sys.modules.get(name)
+    # None makes an import fail.
+    sys.modules[name] = None  # type: ignore[assignment]
+    try:
+        yield
+    finally:
+        del sys.modules[name]
+        if is_imported:
+            sys.modules[name] = imported  # type: ignore[assignment]
 
 
 def code_without_reports(variable: str) -> str:

@@ -106,6 +106,7 @@ def evaluation_of(
         unseen=unseen,
         details=details,
         best_by=best_by,
+        runtime=updated.runtime,
     )
 
 
@@ -128,9 +129,8 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
     if counts := details.report_counts:
         base = replace(base, report_counts=counts.base)
         updated = replace(updated, report_counts=counts.updated)
-    return replace(base, ranked=details.ranked), replace(
-        updated, ranked=details.ranked, report_half=details.report_half
-    )
+    base = replace(base, ranked=details.ranked, runtime=evaluated.runtime)
+    return base, replace(updated, ranked=details.ranked, report_half=details.report_half, runtime=evaluated.runtime)
 
 
 def _restored(by_class: ClassScores, score: Score, halves: Halves | None) -> ModelScores:

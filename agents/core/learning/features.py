@@ -42,12 +42,14 @@ class FrozenLayers(NamedTuple):
         shape: the shape of the result for one example, which is float32.
         store: keeps the results.
         conversion: identifies the way in which stored examples become inputs, such as the normalisation of pixels.
+        runtime: the library that computes the layers, if it is not the engine's own.
     """
 
     digest: bytes
     shape: tuple[int, ...]
     store: FeatureStore
     conversion: bytes = b""
+    runtime: str | None = None
 
     def remembered(self, key: bytes, compute: Callable[[], Tensor]) -> Tensor:
         """Return the results [n, ...] that are stored under a key, or compute and store them."""
@@ -76,6 +78,7 @@ class RememberedFeatures:
         self.parameters = engine.parameters
         self.train_summed = getattr(engine, "train_summed", None)  # Only some engines have this method.
         self.has_frozen_layers = frozen is not None
+        self.runtime = frozen.runtime if frozen else None
 
     def features(self, inputs: Tensor, /) -> Tensor:
         """Return the inputs of the trainable layers for the model's inputs [n, ...]."""

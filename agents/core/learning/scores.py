@@ -142,6 +142,7 @@ class ModelScores:
         unseen: the result on the photos of things that no user has, if the run knows any.
         metrics: further numbers by name, from an own evaluator.
         ranked: the rivals of each example's label, if the run's dataset ``keeps_predictions``.
+        runtime: the library that computed the frozen layers, if it was not the engine's own.
     """
 
     by_class: ClassScores
@@ -157,6 +158,7 @@ class ModelScores:
     unseen: Tally | None = None
     metrics: Mapping[str, float] = field(default_factory=dict)
     ranked: tuple[Ranked, ...] = field(default=(), compare=False)
+    runtime: str | None = None
 
     @property
     def examples(self) -> int:

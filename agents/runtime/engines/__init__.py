@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from itertools import takewhile
 from pathlib import Path
-from typing import Protocol, cast
+from typing import Protocol, cast, runtime_checkable
 
 from fedbus.agents.core.learning.features import FrozenLayers, RememberedFeatures
 from fedbus.agents.core.learning.interfaces import Engine
@@ -50,6 +50,13 @@ class EngineUnavailableError(FedbusError):
 
 class _Opener(Protocol):
     def __call__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine: ...
+
+
+@runtime_checkable
+class _HasRuntimes(Protocol):
+    """An engine whose frozen layers can run in another library: see ``artifacts/engines/runtimes.py``."""
+
+    def use_fastest_runtime(self, callers: int = 1) -> str | None: ...
 
 
 @dataclass(frozen=True)
@@ -146,18 +153,27 @@ def choose(
 
 
 def open_engine(
-    manifest: ArtifactManifest, files: Mapping[str, Path], *, choice: EngineChoice | None = None, threads: int = 1
+    manifest: ArtifactManifest,
+    files: Mapping[str, Path],
+    *,
+    choice: EngineChoice | None = None,
+    threads: int = 1,
+    with_runtime: bool = True,
 ) -> Engine:
     """Open the model of a manifest with the chosen engine, or with the preferred one.
 
     Args:
         files: the paths of the model's files, by their key in the manifest. Files of other engines are ignored.
+        with_runtime: whether a faster library than the engine's own may compute the frozen layers.
 
     Raises:
         FedbusError: no engine can open the model, or a file is damaged.
     """
     choice = choice or choose(offered=manifest.offered)
-    return choice.maker.open(manifest, {role: files[role] for role in choice.files(manifest)}, threads=threads)
+    engine = choice.maker.open(manifest, {role: files[role] for role in choice.files(manifest)}, threads=threads)
+    if with_runtime and isinstance(engine, _HasRuntimes):
+        engine.use_fastest_runtime()
+    return engine
 
 
 def open_remembering(
@@ -166,18 +182,21 @@ def open_remembering(
     *,
     choice: EngineChoice,
     threads: int = 1,
+    callers: int = 1,
     wrap: Callable[[Engine], Engine] = lambda engine: engine,
 ) -> RememberedFeatures:
     """Open the model as ``open_engine`` does, and keep the results of its frozen layers on this machine.
 
     Args:
+        callers: the number of threads that will ask for features at the same time.
         wrap: returns the engine to use in place of the opened one, such as one that measures its time.
     """
-    engine = open_engine(manifest, files, choice=choice, threads=threads)
-    return RememberedFeatures(wrap(engine), _frozen_layers(manifest, choice))
+    engine = open_engine(manifest, files, choice=choice, threads=threads, with_runtime=False)
+    runtime = engine.use_fastest_runtime(callers) if isinstance(engine, _HasRuntimes) else None
+    return RememberedFeatures(wrap(engine), _frozen_layers(manifest, choice, runtime))
 
 
-def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLayers | None:
+def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice, runtime: str | None) -> FrozenLayers | None:
     """Return the layers that the engine runs before the trained ones, or None if it has no separate file for them."""
     files = choice.files(manifest)
     # The manifest has the shape of the layers' output in ``prefix`` for the files of onnxruntime-training, and in
@@ -187,9 +206,9 @@ def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLa
         shape = manifest.step.features
     if shape is None or not any("prefix" in role for role in files):
         return None
-    # The digest is the key of cached results, so it covers all that they depend on: the engine, the files of the
-    # layers, and a separate file of weights to which these may refer.
-    parts = [choice.name]
+    # The digest is the key of cached results, so it covers all that they depend on: the engine, its runtime, the
+    # files of the layers, and a separate file of weights to which these may refer.
+    parts = [choice.name, runtime] if runtime else [choice.name]
     for role, file in sorted(files.items()):
         if "prefix" in role or role == "weights":
             parts.append(file.sha256)
@@ -197,7 +216,7 @@ def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLa
     # The inputs of an image model do not depend on its head, so its results also serve other classes.
     of_head = {"classes", "parameters_total"} if isinstance(manifest.model, ImageSpec) else None
     conversion = hashlib.sha256(f"{manifest.kind} {manifest.model.model_dump_json(exclude=of_head)}".encode()).digest()
-    return FrozenLayers(digest, shape, shared_features(), conversion)
+    return FrozenLayers(digest, shape, shared_features(), conversion, runtime)
 
 
 def _why_unusable(maker: EngineMaker, offered: Collection[str] | None) -> str | None:

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.evaluator.scoring import HeldOutScorer
-from fedbus.agents.runtime.engines import choose, open_engine
+from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_engine
+from fedbus.artifacts.engines.runtimes import machine_runtime
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import RecordingContent
+from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.statistics.fit_examples import FitScorer
 from fedbus.tools.analysis.replay import HeldOut, find_object
@@ -32,23 +34,43 @@ def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
     held-out examples, or if only the user's own code can run the model.
 
     Raises:
+        EngineUnavailableError: this machine cannot round the frozen layers as the run's evaluator did.
         FedbusError: see ``opened_held_out``.
     """
     started = first_start(recording.events)
     has_objects = recording.include == "all"
     if started and has_objects and started.config.has_held_out and not started.config.learning.has_own_scores:
-        with opened_held_out(started, recording.objects) as held_out:
+        if obstacle := _why_other_rounding(recording.events):
+            raise EngineUnavailableError(obstacle)
+        with opened_held_out(started, recording.objects, recording.events) as held_out:
             yield held_out
     else:
         yield None
 
 
+def _runtimes(events: Sequence[Stored]) -> set[str | None]:
+    """Return the libraries that computed the frozen layers for the recorded scores. None is onnxruntime."""
+    payloads = (stored.event.data for stored in events)
+    return {data.runtime for data in payloads if isinstance(data, ModelEvaluated)}
+
+
+def _why_other_rounding(events: Sequence[Stored]) -> str | None:
+    """Return why this machine cannot compute the frozen layers as for the recorded scores, or None if it can."""
+    runtimes = _runtimes(events)
+    if len(runtimes) > 1:
+        return "the run's evaluators computed the frozen layers with different libraries"
+    if missing := runtimes - {None, machine_runtime()}:
+        return f"the run computed the frozen layers with {missing.pop()}, which rounds otherwise than this machine"
+    return None
+
+
 @contextlib.contextmanager
-def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
+def opened_held_out(started: RunStarted, objects: Objects, events: Sequence[Stored]) -> Iterator[HeldOut]:
     """Yield a function that evaluates models on the run's held-out examples.
 
     Args:
         objects: bytes by SHA-256, with the held-out examples and the files of the model.
+        events: the recorded events. If possible, the frozen layers get the runtime of their evaluations.
 
     Raises:
         MalformedRecordingError: another version of fedbus wrote the model's manifest, or the examples have no labels.
@@ -81,7 +103,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
         for role, file in choice.files(manifest).items():
             paths[role] = folder / file.sha256
             paths[role].write_bytes(find_object(objects, file.ref))
-        engine = open_engine(manifest, paths, choice=choice)
+        engine = open_engine(manifest, paths, choice=choice, with_runtime=any(_runtimes(events)))
         classes = manifest.model.classes
         scorer = HeldOutScorer(
             engine,

@@ -389,7 +389,7 @@ class WhatIf:
     def _evaluation(self) -> Iterator[HeldOut]:
         """Yield a function that scores a model on the run's held-out examples."""
         try:
-            with opened_held_out(self.started, self._objects) as evaluate:
+            with opened_held_out(self.started, self._objects, self._events) as evaluate:
                 yield evaluate
         except ObjectMissingError as error:
             raise ObjectMissingError(

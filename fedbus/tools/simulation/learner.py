@@ -171,6 +171,7 @@ class EngineLearner(SimulatedLearner):
             backdoor=target,
             unseen=self._data.dataset.unseen,
             keeps_predictions=self._data.dataset.keeps_predictions,
+            runtime=self._model.runtime,
             values=self.scored_values,
         )
 

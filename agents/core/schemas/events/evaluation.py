@@ -102,6 +102,9 @@ class ModelEvaluated(RoundPayload):
     evaluator: Name | None = optional(
         None, "name of an evaluator that replaces the built-in one; it may use other examples than the test set"
     )
+    runtime: ShortText | None = optional(
+        None, "library and version that computed the frozen layers in place of onnxruntime"
+    )
     calibration: Calibration | None = optional(
         None,
         "only in fits, whose newest model counts as the best: groups of test rows; empty before the last model",
