@@ -16,7 +16,9 @@ from PIL import Image
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.labeller.vision_model import as_picture
 from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
+from fedbus.bus.process.garbage import return_freed_memory
 
 _RESAMPLING = Image.Resampling.BILINEAR
 """The filter of SigLIP 2's image processor."""
@@ -31,7 +33,8 @@ class ImageEncoder:
         self._size = (width, height)
         self._task_type = open_task_type(manifest.kind, manifest.model)
         files = artifact_paths(manifest, artifacts)
-        self._engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
+        choice = choose(offered=manifest.offered)
+        self._engine = open_remembering(manifest, files, choice=choice, callers=available_cores())
 
     def features(self, images: Sequence[NDArray[np.uint8]]) -> NDArray[np.float32]:
         """Return the features [n, width] of grey or coloured images of any size. Several threads may call this."""
@@ -43,3 +46,9 @@ class ImageEncoder:
 def open_encoder(artifacts: Path) -> ImageEncoder:
     """Return the encoder in a folder. It stays open, because test photos and the users' photos are labelled apart."""
     return ImageEncoder(artifacts)
+
+
+def close_encoder() -> None:
+    """Free the memory of the open encoder, which is some hundred megabytes. No labeller may still use it."""
+    open_encoder.cache_clear()
+    return_freed_memory()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -21,6 +21,9 @@ from fedbus.agents.labeller.providers import model_labeller, read_recorded
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import StoredImages, load_dataset, write_labels
 from fedbus.data.labeller_score import LabellerScore
+
+GROUP_BYTES = 128 << 20
+"""Most bytes of images that a labeller gets at once. Cores or requests are idle at the end of each such group."""
 
 
 async def label_images(
@@ -72,13 +75,22 @@ async def _raw_labels(
         return read_recorded(settings.labels_file).about(images, f"the {len(images)} images")
     if spec.provider == "model":
         async with model_labeller(classes, spec, settings, on_labelled, descriptions=descriptions) as classifier:
-            return await classifier.raw_labels(images)
+            return await raw_labels_in_groups(classifier.raw_labels, images)
     # Imported here, because the client of the API takes a second to import.
     from fedbus.agents.labeller.openai_provider import batch_labeller
 
     command = replace(FOR_DATA_LABELS, on_labelled=on_labelled)
     async with batch_labeller(classes, spec, settings, command, descriptions=descriptions) as labeller:
-        return await labeller.raw_labels(images)
+        return await raw_labels_in_groups(labeller.raw_labels, images)
+
+
+async def raw_labels_in_groups(ask: Callable[[Images], Awaitable[list[RawLabel]]], images: Images) -> list[RawLabel]:
+    """Return the raw labels of any number of images. A labeller holds in memory all that it is asked about at once."""
+    step = max(1, GROUP_BYTES // images[0].nbytes) if len(images) else 1
+    raw_labels = []
+    for start in range(0, len(images), step):
+        raw_labels += await ask(images[start : start + step])
+    return raw_labels
 
 
 async def label_dataset(

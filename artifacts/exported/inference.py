@@ -5,7 +5,7 @@ The file describes its own input and classes in its metadata.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from fedbus.artifacts.errors import ModelExportError
@@ -47,7 +47,7 @@ def inference_pieces(
     for_web: bool = False,
     outputs: Sequence[int] = (),
     properties: Mapping[str, str],
-) -> list[bytes | memoryview]:
+) -> Iterator[bytes | memoryview]:
     """Return a serialised ONNX model that contains all its weights, in pieces that share their memory.
 
     The input of an image model is named PIXELS: float32 [n, C, H, W], computed as (uint8/255 - mean) / std. That of

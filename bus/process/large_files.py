@@ -14,11 +14,16 @@ IN_MEMORY_BYTES = 8 << 20
 _ON_DISK = "/var/tmp"
 
 
-def large_temporary_file() -> IO[bytes]:
-    """Open a file without a name, which the system deletes even if the process is killed."""
+def folder_for_large_files() -> Path:
+    """Return the folder whose disk takes large temporary files."""
     # Many systems keep /tmp in memory: https://systemd.io/TEMPORARY_DIRECTORIES/
     is_usable = os.name == "posix" and "TMPDIR" not in os.environ and os.access(_ON_DISK, os.W_OK)
-    return tempfile.TemporaryFile(prefix="fedbus-object-", dir=_ON_DISK if is_usable else None)
+    return Path(_ON_DISK if is_usable else tempfile.gettempdir())
+
+
+def large_temporary_file() -> IO[bytes]:
+    """Open a file without a name, which the system deletes even if the process is killed."""
+    return tempfile.TemporaryFile(prefix="fedbus-object-", dir=folder_for_large_files())
 
 
 def mapped(file: IO[bytes]) -> memoryview:

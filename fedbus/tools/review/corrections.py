@@ -10,7 +10,7 @@ from pathlib import PurePosixPath
 from PIL import Image
 
 from fedbus.data.class_names import ClassLookup, FolderLookup
-from fedbus.data.dataset import Dataset
+from fedbus.data.dataset import Dataset, StoredImages
 from fedbus.data.wording import Note, listed, number_of
 from fedbus.tools.review.known_photos import other_lists
 from fedbus.tools.review.label_list import LabelList
@@ -104,7 +104,7 @@ class _Finder:
     @cached_property
     def photos(self) -> list[str]:
         """The id of each photo of the dataset."""
-        return [photo_id(pixels) for pixels in self._dataset.images]
+        return [photo_id(pixels) for pixels in StoredImages(self._dataset)]
 
     def find(self, store: Store) -> dict[str, int]:
         """Return the index in the dataset of each photo that has a correction, by its id in the store."""
@@ -128,10 +128,10 @@ class _Finder:
 
     @cached_property
     def _recogniser(self) -> Recogniser:
-        return Recogniser(self._dataset.images)
+        return Recogniser(StoredImages(self._dataset))
 
     def _sketches(self, form: Form) -> dict[str, Sketch]:
-        pairs = zip(self.photos, self._dataset.images, strict=True)
+        pairs = zip(self.photos, StoredImages(self._dataset), strict=True)
         return {photo: sketch_of(Image.fromarray(pixels.squeeze()), form) for photo, pixels in pairs}
 
 
@@ -176,7 +176,7 @@ def _take_over(other: LabelList, labels: LabelList, dataset: Dataset, finder: _F
                     continue
                 store.correct(photo, label, times[earlier])
                 store.set_file(photo, files.get(earlier, dataset.manifest.entries[found[earlier]].source))
-                store.add_thumbnails({photo: thumbnail_of(dataset.images[found[earlier]])})
+                store.add_thumbnails({photo: thumbnail_of(StoredImages(dataset)[found[earlier]])})
                 taken.add(photo)
     if taken:
         note(f"taking {len(taken):,} of your labels from {other.path}, which lists the same photos")

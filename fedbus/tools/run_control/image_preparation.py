@@ -28,6 +28,7 @@ from fedbus.data.preparing.options import Preparation
 from fedbus.data.preparing.related import related_images
 from fedbus.data.sites.content_keys import image_keys
 from fedbus.data.sites.persons import find_persons
+from fedbus.data.size_limits import Need, bytes_below, check_room, check_test_size
 from fedbus.data.splits import Splitter
 from fedbus.data.wording import Note, Progress, some_of
 from fedbus.tools.run_control.half_order import half_order
@@ -75,6 +76,7 @@ def prepare_images(
     indices_of_parts = without_known_persons(indices_of_parts, owners, labels, origin, request, splitter)
     parts = [_selected(sources, indices) for indices in indices_of_parts]
     parts += separate_held_out
+    _check_size(parts, request, target)
 
     copies: dict[str, str] = {}
     if len(parts) > 1:
@@ -91,6 +93,19 @@ def prepare_images(
 def prepare_sources(sources: Sequence[ImageSource], request: Preparation, progress: Progress) -> PreparedData:
     """Write images that the caller has listed as one dataset, in their order."""
     return _write_images([sources], request, _target(request, sources), progress, copies={})
+
+
+def _check_size(parts: Sequence[Sequence[ImageSource]], request: Preparation, target: Target) -> None:
+    """Refuse images that are too many for a test set or for the disk."""
+    if len(parts) > 1:
+        check_test_size(len(parts[1]), target.image.bytes)
+    folders = dataset_folders(request.out, both=len(parts) > 1)
+    # An earlier preparation may have written some of them.
+    needs = (
+        Need(folder, len(part) * target.image.bytes - bytes_below(folder))
+        for folder, part in zip(folders, parts, strict=True)
+    )
+    check_room(f"preparing {sum(map(len, parts)):,} images", needs)
 
 
 def _target(request: Preparation, sources: Sequence[ImageSource]) -> Target:

@@ -16,6 +16,7 @@ from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_USERS
 from fedbus.data.dataset import USERS, Dataset, load_dataset
 from fedbus.data.partition import Partition, including, including_own, partition
+from fedbus.data.size_limits import check_test_size, check_user_sizes
 from fedbus.data.true_classes import has_true_classes
 from fedbus.data.unseen_things import unseen_photos
 from fedbus.tools.run_control.data_checks import (
@@ -144,6 +145,8 @@ def read_data(
     # The users who are not at an edge site each get a share of the server's dataset.
     simulated = config.users - len(at_edges)
     owned = examples_of_users(users, simulated, config, sources) if simulated else []
+    check_user_sizes(owned, users.manifest.form.nbytes)
+    check_test_size(len(held_out), held_out.manifest.form.nbytes)
 
     check_labelled(held_out, evaluated_on, range(len(held_out)), "evaluation needs")
     has_labeller = config.labelling.provider != "truth"

@@ -5,6 +5,7 @@ Every kind of sources ends as three objects: the model's manifest, its first wei
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -113,7 +114,8 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
 async def _put_labelled(bus: EventBus, dataset: Dataset | None, indices: Indices | None = None) -> Ref | None:
     if dataset is None:
         return None
-    content = dataset.encoded(indices, with_labels=True)
+    # A gigabyte takes seconds, in which the connection to the broker must stay alive.
+    content = await asyncio.to_thread(dataset.encoded, indices, with_labels=True)
     stored = await bus.objects.put(content, media_type=MEDIA_TYPE, bucket=HELD_OUT)
     # Comparisons recognise equal data by the dataset's digest, also across versions. Readers search all their buckets.
     return stored.model_copy(update={"bucket": SHARED})
@@ -252,7 +254,10 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
         if max(map(len, group)) * shared_data.manifest.form.nbytes + HEADER_BYTES <= SHORT_BYTES:
             shards = [encode_examples(shared_data.take(indices)) for indices in group]
             return await bus.objects.put_all(shards, media_type=MEDIA_TYPE)
-        return [await bus.objects.put(shared_data.encoded(indices), media_type=MEDIA_TYPE) for indices in group]
+        return [await put_large(indices) for indices in group]
+
+    async def put_large(indices: Sequence[int]) -> Ref:
+        return await bus.objects.put(await asyncio.to_thread(shared_data.encoded, indices), media_type=MEDIA_TYPE)
 
     groups = [owned[start : start + _GROUP_SIZE] for start in range(0, len(owned), _GROUP_SIZE)]
     shards = [ref for refs in await in_parallel(put, groups) for ref in refs]

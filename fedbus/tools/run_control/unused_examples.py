@@ -10,6 +10,7 @@ from pathlib import Path
 
 from fedbus.data.dataset import MANIFEST_NAME, Dataset
 from fedbus.data.partition import Partition, partition
+from fedbus.data.size_limits import check_user_sizes
 from fedbus.data.wording import listed
 from fedbus.tools.run_control.data_defaults import BY_USER, PartitionChoice, partition_for
 from fedbus.tools.run_control.manifest_cache import manifest_in
@@ -32,6 +33,7 @@ def _unused_in(folder: Path, changed_ns: int, chosen: PartitionChoice, seed: int
     """Partition the dataset, and describe the rest. ``changed_ns`` only renews the cache after a change of the data."""
     dataset = Dataset(folder, manifest_in(folder))
     owned = partition(dataset, *chosen, seed=seed) if chosen.users else []
+    check_user_sizes(owned, dataset.manifest.form.nbytes)
     return describe_unused(dataset, owned, chosen, "The run")
 
 

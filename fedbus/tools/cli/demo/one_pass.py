@@ -10,14 +10,14 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
-import numpy as np
-
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.labeller.label_images import raw_labels_in_groups
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.bus.process.tasks import background
+from fedbus.data.dataset import StoredImages
 from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.run_control.run_data import ReadSources
 from fedbus.tools.starting.request import RunRequest
@@ -46,7 +46,7 @@ async def passing_photos(data: ReadSources, labelling: LabellingSpec) -> AsyncIt
         settings = LabellerSettings()
         async with model_labeller(data.users.classes, labelling, settings, count, descriptions=descriptions) as teacher:
             for indices in data.owned:
-                await teacher.raw_labels(data.users.examples[np.asarray(indices)])
+                await raw_labels_in_groups(teacher.raw_labels, StoredImages(data.users, indices))
 
     async def finish() -> None:
         with progress_bar("labelling the users' photos", sum(map(len, data.owned))) as show:

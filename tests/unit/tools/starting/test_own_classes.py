@@ -21,7 +21,7 @@ from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.data.class_descriptions import DescribedClasses
-from fedbus.data.dataset import MANIFEST_NAME, write_manifest
+from fedbus.data.dataset import MANIFEST_NAME, Dataset, write_manifest
 from fedbus.data.errors import ClassNamesError
 from fedbus.data.image_format import Resizing
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
@@ -91,7 +91,17 @@ def request(shop: Path, sources: dict[str, Any], **settings: Any) -> RunRequest:
     return RunRequest.from_settings({"labelling": OPENAI, "sources": sources, **settings}, RUN_FILE, shop)
 
 
+@pytest.fixture
+def as_if_many(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Treat a few photos as a run treats 20,000, which it must never read all at once."""
+    monkeypatch.setattr("fedbus.data.dataset.PART_BYTES", 1)
+    monkeypatch.setattr("fedbus.bus.process.large_files.IN_MEMORY_BYTES", 1)
+    monkeypatch.setattr("fedbus.agents.labeller.label_images.GROUP_BYTES", 1)
+    monkeypatch.setattr(Dataset, "examples", property(lambda dataset: pytest.fail(f"{dataset.directory} was read")))
+
+
 @pytest.mark.large
+@pytest.mark.usefixtures("as_if_many")
 def test_described_classes_are_learned_in_one_round(shop: Path, server: LabelServer) -> None:
     # Four of the users have only a stone, and so no label.
     run = fedbus.simulate(
@@ -130,6 +140,7 @@ def siglip(built_once: BuiltOnce, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.large
+@pytest.mark.usefixtures("as_if_many")
 def test_teacher_and_student_build_one_encoder_and_pass_each_photo_once(
     shop: Path, siglip: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
