@@ -97,7 +97,7 @@ class Provider:
         check_cost: raises ``CostLimitError`` if labelling these users is expected to cost more than the limit.
         notice: what the operator has to know about the labels, or an empty text.
         own_name: the name of an own labeller, which takes the place of the source in the run's settings.
-        min_probability: the labeller's setting of this name, if the provider has probabilities.
+        min_probability: the labeller's setting of this name, or None if the provider has no probabilities.
     """
 
     label: LabelUser
@@ -106,7 +106,7 @@ class Provider:
     check_cost: Callable[[Sequence[UserShard]], Awaitable[None]] = _accept_any_cost
     notice: str = ""
     own_name: str = ""
-    min_probability: float = 0.0
+    min_probability: float | None = None
 
 
 def truth_provider(labeller: SimulatedLabeller) -> Provider:
@@ -169,18 +169,20 @@ class ModelLabeller:
     async def raw_labels(self, images: Images) -> list[RawLabel]:
         """Return the class of each image, uint8 [height, width, channels]. Equal images are classified once."""
         digests = [image_digest(image) for image in images]
-        by_digest = dict(zip(digests, images, strict=True))
+        # Indices, because the images of a test set may not fit into memory together.
+        index_of = {digest: index for index, digest in enumerate(digests)}
         # Released versions have cached no probabilities.
-        raw_labels = {digest: cached for digest, cached in self._cache.find(by_digest).items() if cached.probabilities}
+        raw_labels = {digest: cached for digest, cached in self._cache.find(index_of).items() if cached.probabilities}
         if raw_labels:
             self._on_labelled(len(raw_labels))
-        new = [digest for digest in by_digest if digest not in raw_labels]
+        new = [digest for digest in index_of if digest not in raw_labels]
         batches = _batches(new)
 
         async def work() -> None:
             # Some images take longer than others, so each core takes the next batch when it is free.
             for batch in batches:
-                found = await asyncio.to_thread(self._classifier.classify, [by_digest[digest] for digest in batch])
+                pictures = [images[index_of[digest]] for digest in batch]
+                found = await asyncio.to_thread(self._classifier.classify, pictures)
                 classified = dict(zip(batch, found, strict=True))
                 self._cache.keep(classified)
                 self._on_labelled(len(classified))

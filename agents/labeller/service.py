@@ -205,8 +205,8 @@ class Labeller:
         except ValidationError as error:
             raise LabellingError(f"the run's dataset object is malformed: {describe_error(error)}") from None
         # An edge has its own labeller. Each labeller takes the users whose examples are at its own location.
-        unlabelled = [user for user in dataset.users if user.user not in done]
-        waiting = [user for user in unlabelled if self._location.has(user.shard)]
+        own_users = tuple(user for user in dataset.users if self._location.has(user.shard))
+        waiting = [user for user in own_users if user.user not in done]
         if not waiting:
             return
         for user in waiting:
@@ -214,7 +214,8 @@ class Labeller:
             self._location.check(user.examples)
         async with self._provider(started, dataset) as provider:
             await provider.check_cost(waiting)
-            labeller = await WithTrueLabels.measured(provider, started.config, dataset, self._bus.objects)
+            own = dataset.model_copy(update={"users": own_users})
+            labeller = await WithTrueLabels.measured(provider, started.config, own, self._bus.objects)
             described = replace(provider, notice=labeller.notice)
             if helps:
                 # The other labeller takes the users in order. A random order avoids labelling the same ones.

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Mapping, Sequence
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.labels.combining import comparisons_of, labeller_weight, weighted, with_true_labels
+from fedbus.agents.core.labels.combining import true_labels_of, weighted, with_answers, with_true_labels
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels
+from fedbus.agents.core.labels.teaching import Teaching
 from fedbus.agents.core.learning.label_weights import weighs_labels
-from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS, UserPhotos
+from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS, Answer, UserPhotos
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.providers import Provider
 from fedbus.bus.interface import Objects
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
+
+_SAMPLE = 500
+"""So many photos show which classes occur. A user's own photos add to them."""
 
 
 class WithTrueLabels:
@@ -30,14 +35,15 @@ class WithTrueLabels:
         self._has_weights = weighs_labels(config)
         self._classes = classes
         self._photos = photos
-        self._weight = 1.0
-        self._measured: dict[str, UserLabels] = {}
+        self._asked: dict[str, UserLabels] = {}
+        self._rows: dict[str, slice] = {}
+        self._learn([], {}, set())
 
     @classmethod
     async def measured(
         cls, provider: Provider, config: RunConfig, dataset: RunDataset, objects: Objects
     ) -> WithTrueLabels:
-        """Read the true labels, and measure the labeller against them, because all weights depend on that.
+        """Read the true labels, and label the photos on which all weights depend.
 
         Raises:
             LabellingError: the true labels are malformed, or the provider fails.
@@ -60,41 +66,65 @@ class WithTrueLabels:
 
     async def label(self, user: UserShard) -> UserLabels:
         """Return a user's labels. Raise as ``Provider.label``."""
-        labels = self._measured.pop(user.user, None) or await self._ask(user)
-        photos = self._photos.get(user.user)
-        if photos is None:
-            return labels
-        labels = with_true_labels(labels, photos)
+        if user.user not in self._photos:
+            return await self._provider.label(user)
+        labels = self._asked.pop(user.user, None) or await self._ask(user)
+        labels = with_true_labels(labels, self._photos[user.user])
         if not self._has_weights:
             return labels
-        least = self._provider.min_probability
-        return weighted(labels, photos, weight=self._weight, classes=self._classes, least=least)
-
-    def _has_true_labels(self, user: UserShard) -> bool:
-        photos = self._photos.get(user.user)
-        return photos is not None and any(label is not None for label in photos.true_labels)
+        if rows := self._rows.get(user.user):
+            return weighted(labels, self._lesson.guesses[rows], self._weights[rows], self._lesson.guess_weight)
+        lesson = self._lesson.for_others(Teaching.of(labels.answers, self._classes))
+        return weighted(labels, lesson.guesses, lesson.weights(self._lesson.guesses), lesson.guess_weight)
 
     async def measure(self, all_users: Sequence[UserShard]) -> None:
-        """Find the labeller's weight, if the run has weights. This labels the users that have true labels."""
+        """Label those users on whom the weights of all depend, if the run has weights."""
         if not self._has_weights:
             return
-        users = [user for user in all_users if self._has_true_labels(user)]
+        users = [user for user in all_users if user.user in self._photos]
+        await self._ask_all([user for user in users if true_labels_of(self._photos[user.user])])
+        if self._provider.min_probability is not None:
+            await self._ask_further([user for user in users if user.user not in self._asked])
+        answers: list[Answer] = []
+        true_labels = {}
+        in_folders = set()
+        for name, labels in self._asked.items():
+            start = len(answers)
+            answers += labels.answers
+            self._rows[name] = slice(start, len(answers))
+            own = true_labels_of(self._photos[name])
+            true_labels |= {start + index: label for index, label in own.items()}
+            in_folders |= {start + index for index in own.keys() - self._photos[name].reviewed}
+        await asyncio.to_thread(self._learn, answers, true_labels, in_folders)
+
+    async def _ask_further(self, users: Sequence[UserShard]) -> None:
+        """Ask about all photos if true labels are carried over to them, and else about a sample."""
+        answers = [answer for labels in self._asked.values() for answer in labels.answers]
+        carries_over = any(answer.embedding for answer in answers)
+        asked = len(answers)
+        for user in users:
+            if asked >= _SAMPLE and not carries_over:
+                return
+            await self._ask_all([user])
+            asked += len(self._asked[user.user].answers)
+
+    def _learn(self, answers: Sequence[Answer], true_labels: Mapping[int, int], in_folders: set[int]) -> None:
+        self._lesson = Teaching.of(answers, self._classes).after(true_labels, in_folders=in_folders)
+        self._weights = self._lesson.weights(self._lesson.guesses)
+
+    async def _ask_all(self, users: Sequence[UserShard]) -> None:
         at_once = self._provider.users_at_once
-        comparisons = []
         for start in range(0, len(users), at_once):
             group = users[start : start + at_once]
             for user, labels in zip(group, await gather_or_cancel(map(self._ask, group)), strict=True):
-                self._measured[user.user] = labels
-                comparisons += comparisons_of(labels, self._photos[user.user])
-        total = sum(len(photos.files) for photos in self._photos.values())
-        self._weight = labeller_weight(comparisons, total, self._classes)
+                self._asked[user.user] = labels
 
     async def _ask(self, user: UserShard) -> UserLabels:
         labels = await self._provider.label(user)
-        photos = self._photos.get(user.user)
-        if photos is not None and len(photos.files) != len(labels.labels):
-            raise LabellingError(f"{user.user} has {len(labels.labels)} photos, but {len(photos.files)} files")
-        return labels
+        files = self._photos[user.user].files
+        if len(files) != len(labels.labels):
+            raise LabellingError(f"{user.user} has {len(labels.labels)} photos, but {len(files)} files")
+        return with_answers(labels, least=self._provider.min_probability if self._has_weights else None)
 
 
 async def _photos_of(user: UserShard, dataset: RunDataset, objects: Objects) -> UserPhotos:

@@ -1,8 +1,8 @@
 """Measure the accuracy with own classes on public photos: ``python -m benchmarks.labels CLONES``.
 
 ``CLONES`` is a folder with the repositories that ``sets.py`` names. Each seed draws nine tenths of a set's training
-photos. The first call labels all photos and computes their features, which takes about 45 minutes on two cores. Later
-calls find both in the cache.
+photos. The first call labels all photos and computes their features, which takes about 15 minutes on two cores. Later
+calls find both in the cache. It needs scikit-learn.
 """
 
 from __future__ import annotations
@@ -18,46 +18,44 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks.common import write
+from benchmarks.labels.plain_script import PENALTIES
 from benchmarks.labels.sets import SETS, PhotoSet
-from benchmarks.labels.teaching import Floats, Indices, Training, head_of, raw_labels_of, self_trained
+from benchmarks.labels.teaching import Floats, Training, head_of, raw_labels_of
 from benchmarks.scenario.judge import Judge
-from fedbus.agents.core.labels.doubt import doubts_of
+from benchmarks.tables import sklearn
+from fedbus.agents.core.learning.class_sums import unit_rows
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.decoding import read_image
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 
-BACKBONES = {"ViT-base": DEFAULT_MODEL, "dinov2-small": "facebook/dinov2-small", "SigLIP 2": SIGLIP}
-LABELLER = "labeller"
+BACKBONES = {"SigLIP 2": SIGLIP, "ViT-base": DEFAULT_MODEL, "dinov2-small": "facebook/dinov2-small"}
 DRAWN_SHARE = 0.9
 TRUE_LABELS_PER_CLASS = 5
-REVIEWED = 20
-"""A person looks at so many of the most doubtful photos."""
+FEW, MORE = 20, 50
+"""A person labels so many photos."""
 _FORMAT = ImageFormat(size=224, channels=3)
 """The input of all three backbones."""
 Figures = dict[str, dict[str, list[float]]]
 """The value of each seed, by the table and the row."""
 
 
-def most_doubtful(training: Training) -> Indices:
-    """Return the indices of the photos that the review page shows first."""
-    answers = training.labelled.answers
-    doubts = doubts_of(answers, [None] * len(answers), len(training.classes))
-    return np.argsort([-(doubt or 0) for doubt in doubts], kind="stable")[:REVIEWED]
-
-
-def rows_of(training: Training, features: Floats) -> dict[str, Floats]:
+def rows_of(training: Training, seed: int) -> dict[str, Floats]:
     """Return the weights of the photos for each row of a backbone's table."""
+    photos = len(training.truth)
+    on_page = training.reviewed_on_page(MORE)
+    at_random = np.random.default_rng([seed, 1]).permutation(photos)[:FEW].tolist()
     sorted_photos = training.first_of_each_class(TRUE_LABELS_PER_CLASS)
-    probabilities = training.weights(known=np.zeros(0, np.int64))
     return {
-        "best class": training.one_hot(training.labelled.labels),
-        "probabilities": probabilities,
-        "with self-training": self_trained(features, probabilities),
-        f"with {REVIEWED} reviewed": training.weights(most_doubtful(training), are_reviewed=True),
-        "with 5 true labels a class": training.weights(sorted_photos),
-        "those 5 alone": training.one_hot(training.true_labels(sorted_photos)),
-        "all true labels": training.one_hot(training.truth.tolist()),
+        "no labels": training.weights([]),
+        f"{FEW} on the page": training.weights(on_page[:FEW]),
+        f"{FEW} in the CSV file": training.weights(training.reviewed_in_file(FEW)),
+        f"{FEW} at random": training.weights(at_random),
+        f"{FEW} at random, not carried over": training.weights(at_random, carries_over=False, are_sorted=True),
+        f"{MORE} on the page": training.weights(on_page),
+        f"{TRUE_LABELS_PER_CLASS} of each class": training.weights(sorted_photos, are_sorted=True),
+        "those alone": training.only(sorted_photos),
+        "all true labels": training.only(range(photos)),
     }
 
 
@@ -69,7 +67,7 @@ def measure(photo_set: PhotoSet, clones: Path, backbones: Sequence[str], seeds: 
     truth = np.array([classes.index(name) for name in photos.values()])
     images = [read_image(photo, _FORMAT, Resizing()) for photo in photos]
     raw_labels = raw_labels_of(images, classes)
-    is_right = np.array([raw_label.text == name for raw_label, name in zip(raw_labels, photos.values(), strict=True)])
+    guesses = np.array([classes.index(raw_label.text or "") for raw_label in raw_labels])
     tested = np.arange(len(train), len(photos))
     features = {}
     for name in backbones:
@@ -79,14 +77,17 @@ def measure(photo_set: PhotoSet, clones: Path, backbones: Sequence[str], seeds: 
     figures: Figures = defaultdict(lambda: defaultdict(list))
     for seed in range(seeds):
         drawn = np.random.default_rng(seed).permutation(len(train))[: int(DRAWN_SHARE * len(train))]
-        training = Training([raw_labels[index] for index in drawn], truth[drawn], classes)
-        figures[LABELLER]["accuracy"].append(100 * is_right[tested].mean())
-        figures[LABELLER]["on training photos"].append(100 * is_right[drawn].mean())
-        figures[LABELLER][f"wrong among the first {REVIEWED}"].append((~is_right[drawn][most_doubtful(training)]).sum())
+        rows = rows_of(Training([raw_labels[index] for index in drawn], truth[drawn], classes), seed)
         for name, of_all in features.items():
-            for row, weights in rows_of(training, of_all[drawn]).items():
-                predicted = (of_all[tested] @ head_of(of_all[drawn], weights).T).argmax(axis=1)
+            units = unit_rows(of_all)
+            script = sklearn("linear_model").RidgeClassifierCV(PENALTIES).fit(units[drawn], guesses[drawn])
+            predictions = {"the teacher": guesses[tested], "the script": script.predict(units[tested])}
+            for row, weights in rows.items():
+                predictions[row] = (of_all[tested] @ head_of(of_all[drawn], weights).T).argmax(axis=1)
+            for row, predicted in predictions.items():
                 figures[name][row].append(100 * np.mean(predicted == truth[tested]))
+                balanced = sklearn("metrics").balanced_accuracy_score(truth[tested], predicted)
+                figures[f"{name}, balanced"][row].append(100 * balanced)
     return figures
 
 
@@ -101,13 +102,15 @@ def print_table(name: str, by_set: Mapping[str, Mapping[str, float]]) -> None:
 
 
 def main() -> None:
-    """Measure the sets, and print a table for the labeller and for each backbone."""
+    """Measure the sets, and print two tables for each backbone."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("clones", type=Path)
     parser.add_argument("--sets", nargs="+", choices=SETS, default=list(SETS))
     parser.add_argument("--backbones", nargs="+", choices=BACKBONES, default=list(BACKBONES))
     parser.add_argument("--seeds", type=int, default=3)
     arguments = parser.parse_args()
+    # Fail before the long work if scikit-learn is missing.
+    sklearn("metrics")
     tables: dict[str, dict[str, dict[str, float]]] = defaultdict(dict)
     for name in arguments.sets:
         print(f"measuring {name}", flush=True)

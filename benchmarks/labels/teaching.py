@@ -7,19 +7,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
-from scipy.special import softmax
 
-from fedbus.agents.core.labels.combining import comparisons_of, labeller_weight, weighted, with_true_labels
-from fedbus.agents.core.labels.labels import RawLabel, UserLabels, settle
+from fedbus.agents.core.labels.combining import with_answers
+from fedbus.agents.core.labels.labels import RawLabel, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
+from fedbus.agents.core.labels.teaching import Lesson, Teaching
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
-from fedbus.agents.core.learning.label_weights import as_matrix
-from fedbus.agents.core.schemas.photo_labels import UserPhotos
+from fedbus.agents.core.learning.label_weights import as_matrix, as_weights
 from fedbus.agents.core.schemas.run_config import SIGLIP, LabellingSpec
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -27,9 +26,6 @@ from fedbus.class_sums.memory import HeadMemory
 
 Floats = NDArray[np.float64]
 Indices = NDArray[np.int64]
-_FOLDS = 4
-_SELF_TRAINING_ROUNDS = 2
-_LEAST_PROBABILITY = 1e-9
 
 
 def raw_labels_of(images: Sequence[NDArray[np.uint8]], classes: Sequence[str]) -> list[RawLabel]:
@@ -50,21 +46,6 @@ def head_of(features: Floats, weights: Floats) -> Floats:
     return memory.model(shape.classes * shape.features, may_have_weights=True).reshape(shape).astype(np.float64)
 
 
-def self_trained(features: Floats, weights: Floats) -> Floats:
-    """Return weights to which heads that have not seen a photo have added their scores. fedbus does not do this."""
-    evidence = np.log(np.maximum(weights, _LEAST_PROBABILITY))
-    totals = weights.sum(axis=1, keepdims=True)
-    folds = np.arange(len(features)) % _FOLDS
-    for _ in range(_SELF_TRAINING_ROUNDS):
-        scores = np.zeros_like(weights)
-        for fold in range(_FOLDS):
-            is_left_out = folds == fold
-            scores[is_left_out] = features[is_left_out] @ head_of(features[~is_left_out], weights[~is_left_out]).T
-        scores -= scores.mean(axis=1, keepdims=True)
-        weights = totals * softmax(evidence + scores / scores.std(), axis=1)
-    return weights
-
-
 @dataclass(frozen=True)
 class Training:
     """The training photos of one draw, with the labeller's answers and the true classes."""
@@ -74,31 +55,44 @@ class Training:
     classes: Sequence[str]
 
     @cached_property
-    def labelled(self) -> UserLabels:
-        """The labeller's labels."""
-        return settle(self.raw_labels, LabelMatcher(self.classes))
+    def teaching(self) -> Teaching:
+        """What the labeller and the review page start from."""
+        labels = settle(self.raw_labels, LabelMatcher(self.classes))
+        answers = with_answers(labels, least=LabellerSettings().min_probability_of(SIGLIP)).answers
+        return Teaching.of(answers, len(self.classes))
 
-    def one_hot(self, labels: Sequence[int | None]) -> Floats:
-        """Return weights with which each labelled photo counts once."""
-        return np.array([[label == index for index in range(len(self.classes))] for label in labels], np.float64)
+    def reviewed_on_page(self, count: int) -> list[int]:
+        """Return the photos that a person labels one by one. The next is on the screen before a label has arrived."""
+        labelled: list[int] = []
+        shown = self._after([]).order()[:2]
+        for _ in range(count):
+            labelled.append(shown[0])
+            shown = self._after(labelled).order(first=shown[1:])[:2]
+        return labelled
 
-    def true_labels(self, known: Indices) -> list[int | None]:
-        """Return the true classes of the photos at these indices, and None for the others."""
-        return [int(label) if index in known else None for index, label in enumerate(self.truth)]
+    def reviewed_in_file(self, count: int) -> list[int]:
+        """Return the photos in the first rows of the CSV file."""
+        return self._after([]).order()[:count]
 
-    def first_of_each_class(self, count: int) -> Indices:
-        """Return the indices of so many photos of each class, or of all that it has."""
-        return np.concatenate([np.flatnonzero(self.truth == label)[:count] for label in range(len(self.classes))])
+    def first_of_each_class(self, count: int) -> list[int]:
+        """Return so many photos of each class, or all that it has."""
+        return [int(photo) for label in np.unique(self.truth) for photo in np.flatnonzero(self.truth == label)[:count]]
 
-    def weights(self, known: Indices, *, are_reviewed: bool = False) -> Floats:
-        """Return the weights that a run gives its photos, if a person has labelled those at these indices."""
-        classes = len(self.classes)
-        photos = UserPhotos(
-            files=("",) * len(self.truth),
-            true_labels=tuple(self.true_labels(known)),
-            reviewed=tuple(known.tolist()) if are_reviewed else (),
-        )
-        weight = labeller_weight(comparisons_of(self.labelled, photos), len(self.truth), classes)
-        least = LabellerSettings().min_probability_of(SIGLIP)
-        labels = weighted(with_true_labels(self.labelled, photos), photos, weight=weight, classes=classes, least=least)
-        return as_matrix(labels.weights, classes) if labels.weights else self.one_hot(labels.labels)
+    def weights(self, known: Sequence[int], *, carries_over: bool = True, are_sorted: bool = False) -> Floats:
+        """Return the weights that a run gives its photos, if a person has labelled these."""
+        teaching = self.teaching if carries_over else replace(self.teaching, carries_over=False)
+        lesson = teaching.after(self._labels(known), in_folders=known if are_sorted else ())
+        short = as_weights(lesson.weights(lesson.guesses).astype(np.float64))
+        return as_matrix(short, len(self.classes))
+
+    def only(self, known: Sequence[int]) -> Floats:
+        """Return weights with which these photos count once in their true classes, and no others."""
+        weights = np.zeros((len(self.truth), len(self.classes)))
+        weights[known, self.truth[known]] = 1
+        return weights
+
+    def _after(self, known: Sequence[int]) -> Lesson:
+        return self.teaching.after(self._labels(known))
+
+    def _labels(self, known: Sequence[int]) -> dict[int, int]:
+        return {photo: int(self.truth[photo]) for photo in known}

@@ -17,9 +17,13 @@ Indices = NDArray[np.intp]
 
 MOST_LANDMARKS = 1_200
 _NEIGHBOURS = 10
+_WHITENING = 0.5
+"""1 would give all directions the same spread. Light and background have the widest, and would hide a small defect."""
+_NOISE_SHARE = 0.1
+"""Directions with less than this share of the mean variance are not magnified further."""
 _DIFFUSION = 0.9
 """The share of a label that passes on at each step through the graph."""
-_SHARPNESS = 3
+_SHARPNESS = 1.5
 """How quickly the direct similarity falls with the angle between two photos."""
 _BLOCK = 2_048
 """Photos that are compared with the landmarks at once."""
@@ -30,11 +34,10 @@ class Similarity:
     """Compares photos by their embeddings [photos, width]. No result depends on their order."""
 
     def __init__(self, embeddings: Floats) -> None:
-        centred = embeddings - embeddings.mean(axis=0, dtype=np.float64).astype(np.float32)
-        self._directions = centred / np.maximum(np.linalg.norm(centred, axis=1, keepdims=True), _TINY)
         # Checksums give a random sample, which mostly stays when photos are added.
-        checksums = [zlib.crc32(row.tobytes()) for row in embeddings]
-        self.landmarks: Indices = np.argsort(checksums, kind="stable")[:MOST_LANDMARKS]
+        self.checksums = np.array([zlib.crc32(row.tobytes()) for row in embeddings])
+        self.landmarks: Indices = np.argsort(self.checksums, kind="stable")[:MOST_LANDMARKS]
+        self._directions = _whitened(embeddings, embeddings[self.landmarks])
         self._of_landmarks = self._directions[self.landmarks]
 
     def to_landmarks(self, photos: Indices) -> Floats:
@@ -84,6 +87,18 @@ class Similarity:
         # Scale the shares so that each photo overlaps with itself by 1.
         overlaps = np.einsum("pa,pab,pb->p", shares, self._diffusion[places[:, :, None], places[:, None, :]], shares)
         return places, shares / np.sqrt(np.maximum(overlaps, _TINY))[:, None]
+
+
+def _whitened(embeddings: Floats, sample: Floats) -> Floats:
+    """Return embeddings of length 1, after the widest directions of a sample of them have been shrunk."""
+    centre = sample.mean(axis=0)
+    centred = (sample - centre).astype(np.float64)
+    variances, axes = np.linalg.eigh(centred.T @ centred)
+    noise = _NOISE_SHARE * variances.sum() / min(sample.shape) + _TINY
+    scaled_axes = axes / (np.maximum(variances, 0) + noise) ** (_WHITENING / 2)
+    rows = (embeddings - centre) @ scaled_axes.astype(np.float32)
+    rows /= np.maximum(np.linalg.norm(rows, axis=1, keepdims=True), _TINY)
+    return rows
 
 
 def _strongest(cosines: Floats) -> tuple[Indices, Floats]:

@@ -1,74 +1,182 @@
-"""Carry a person's labels over to similar photos, and choose the photos to label next."""
+"""Turn a labeller's answers and a person's labels into what a model learns, and into the order of a review.
+
+The labeller and the review page both use this. It needs only arrays. ``python -m benchmarks.labels`` measures it.
+"""
 
 from __future__ import annotations
 
 import base64
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
 
 import numpy as np
 
+from fedbus.agents.core.labels.carrying_over import Mask, Process, evidence_of, fitted, one_hot
+from fedbus.agents.core.labels.ordering import covering, doubts_of, needs_of
 from fedbus.agents.core.labels.similarity import Floats, Indices, Similarity
 from fedbus.agents.core.schemas.photo_labels import Answer
 
+NO_CLASS = -1
+MOST_CARRIED = 1_000
+"""Of more labels, a sample of this size is carried over, because the time grows with their cube."""
+_GUESSED_WEIGHT = 0.5
+"""The weight of a guess if labels are carried over."""
+_TRUST_EXPONENT = 3
+"""Otherwise, the weight is this power of the trust, because a labeller's mistakes are systematic."""
+_SMALLEST_WEIGHT = 0.01
+"""Even a useless labeller keeps this weight, for the classes without a true label."""
+_TINY = 1e-12
 
-@dataclass(frozen=True)
+
+@dataclass(frozen=True, eq=False)
 class Teaching:
-    """The labeller's answers for all photos of a run."""
+    """All that does not depend on a person's labels.
+
+    Attributes:
+        teacher: the labeller's probabilities [photos, classes]. A row adds up to 1, or to 0 if it has no answer.
+        has_class: whether the labeller finds one of the classes in each photo.
+        embeddings: those of the photos, or None if the labeller has none.
+        carries_over: whether a label can change other photos' classes.
+    """
 
     teacher: Floats
-    similarity: Similarity
+    has_class: Mask
+    embeddings: Floats | None
     carries_over: bool
 
     @classmethod
     def of(cls, answers: Sequence[Answer], classes: int, *, carries_over: bool = True) -> Teaching:
-        """Prepare all that does not depend on a person's labels."""
+        """Read the labeller's answers. Labels are carried over only if all have embeddings."""
         teacher = np.zeros((len(answers), classes), np.float32)
         for row, answer in zip(teacher, answers, strict=True):
-            for label, probability in answer.probabilities or ([] if answer.guess is None else [(answer.guess, 1.0)]):
+            for label, probability in answer.probabilities:
                 row[label] += probability
+            if answer.guess is not None and not row.any():
+                row[answer.guess] = 1
+        has_class = np.array([answer.guess is not None and not answer.is_rejected for answer in answers], np.bool_)
         rows = [np.frombuffer(base64.b64decode(answer.embedding), "<f2") for answer in answers]
         has_embeddings = len({len(row) for row in rows}) == 1 and len(rows[0]) > 0
-        embeddings = np.array(rows, np.float32) if has_embeddings else np.sqrt(teacher)
-        return cls(teacher, Similarity(embeddings), carries_over and has_embeddings)
+        embeddings = np.array(rows, np.float32) if has_embeddings else None
+        return cls(_shares(teacher), has_class, embeddings, carries_over and has_embeddings)
 
-    def after(self, labels: Mapping[int, int]) -> Lesson:
-        """Return what follows from a person's labels, by the index of the photo."""
-        known = np.array(list(labels), np.intp)
-        classes = self.teacher.shape[1]
-        targets = np.eye(classes, dtype=np.float32)[list(labels.values())]
-        scores, trust = self.teacher.copy(), 1.0
-        if labels and self.carries_over:
-            kernel = self.similarity.kernel(known)
-            inverse = np.linalg.inv(kernel[known] + 0.1 * np.eye(len(known)))
-            scores += kernel @ inverse @ (targets - scores[known])
-        scores[known] = targets
-        unconfirmed = tuple(sorted(set(range(classes)) - set(labels.values())))
-        return Lesson(self, known, scores, np.where(scores.any(axis=1), scores.argmax(axis=1), -1), trust, unconfirmed)
+    @cached_property
+    def similarity(self) -> Similarity:
+        """Compares the photos. Without embeddings, those with similar probabilities count as similar."""
+        if self.embeddings is not None:
+            return Similarity(self.embeddings)
+        return Similarity(np.sqrt(self.teacher))
+
+    def after(self, labels: Mapping[int, int], *, in_folders: Collection[int] = ()) -> Lesson:
+        """Return what follows if a person has given these classes to these photos.
+
+        Args:
+            in_folders: those of the photos that the person has sorted, without seeing the labeller's guesses.
+        """
+        known = np.array(sorted(labels), np.intp)
+        true = np.array([labels[photo] for photo in known.tolist()], np.intp)
+        carried = self._carried(known)
+        classes = np.array([labels[photo] for photo in carried.tolist()], np.intp)
+        teacher = self.teacher[carried]
+        evidence = evidence_of(teacher.argmax(axis=1) == classes, np.isin(carried, [*in_folders]), len(self.teacher))
+        kernel = self._kernel(carried)
+        process = fitted(kernel[carried], teacher, classes, evidence)
+        scores, has_class = self.teacher.copy(), self.has_class.copy()
+        if self.carries_over and labels:
+            scores = process.scores(kernel, self.teacher)
+            has_class |= process.resembles(kernel, ~self.has_class[carried])
+        scores[known] = one_hot(true, scores.shape[1])
+        has_class[known] = True
+        guesses = np.where(has_class, scores.argmax(axis=1), NO_CLASS)
+        return Lesson(self, known, scores, guesses, process, kernel)
+
+    def _carried(self, known: Indices) -> Indices:
+        """Return those of these photos whose labels are carried over."""
+        if len(known) <= MOST_CARRIED:
+            return known
+        return known[np.argsort(self.similarity.checksums[known], kind="stable")[:MOST_CARRIED]]
+
+    def _kernel(self, photos: Indices) -> Floats:
+        if self.carries_over and len(photos):
+            return self.similarity.kernel(photos)
+        return one_hot(photos, len(self.teacher)).T
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Lesson:
-    """What follows from a person's labels."""
+    """What follows from a person's labels.
+
+    Attributes:
+        known: the photos that the person has labelled.
+        scores: [photos, classes], near 1 for a photo's class and near 0 for the others.
+        guesses: each photo's class, or ``NO_CLASS``.
+        kernel: how much each label of ``process`` says about each photo, [photos, labels].
+    """
 
     teaching: Teaching
     known: Indices
     scores: Floats
     guesses: Indices
-    trust: float
-    unconfirmed: tuple[int, ...]
+    process: Process
+    kernel: Floats
 
-    def order(self) -> list[int]:
-        """Return the photos without a person's label, the most useful first."""
+    @property
+    def trust(self) -> float:
+        """How far the labeller's probabilities are believed, from 0 to 1. It is no accuracy."""
+        return self.process.trust
+
+    @property
+    def guess_weight(self) -> float:
+        """How much a photo with a guess counts beside one with a person's label."""
+        if self.teaching.carries_over:
+            return _GUESSED_WEIGHT
+        return max(self.trust**_TRUST_EXPONENT, _SMALLEST_WEIGHT)
+
+    @property
+    def unconfirmed(self) -> tuple[int, ...]:
+        """The classes that the person has given to no photo."""
+        return tuple(np.setdiff1d(np.arange(self.scores.shape[1]), self.guesses[self.known]).tolist())
+
+    def order(self, first: Sequence[int] = ()) -> list[int]:
+        """Return the photos without a person's label, the most useful first.
+
+        Args:
+            first: the photos that the person already sees. They keep their places, and will soon have labels.
+        """
+        if not len(self.scores):
+            return []
         similarity = self.teaching.similarity
-        second, best = np.sort(self.scores, axis=1)[:, -2:].T
-        doubts = np.clip(1 - (best - second), 0.02, 1) ** 2
-        covered = similarity.to_landmarks(self.known).max(axis=0, initial=0)
-        chosen = []
-        for _ in range(40):
-            gains = np.maximum(similarity.among_landmarks - covered, 0) @ doubts[similarity.landmarks]
-            chosen.append(int(similarity.landmarks[gains.argmax()]))
-            covered = np.maximum(covered, similarity.among_landmarks[gains.argmax()])
+        doubts = doubts_of(self.scores)
+        landmarks = similarity.landmarks
+        novelty = self.process.novelty(self.kernel[landmarks])
+        needs = needs_of(doubts[landmarks], novelty, self.teaching.teacher[landmarks], self.unconfirmed)
+        chosen = covering(similarity, needs, np.array([*self.known, *first], np.intp))
         known = set(self.known.tolist())
-        ordered = dict.fromkeys([*chosen, *np.argsort(-doubts, kind="stable").tolist()])
+        ordered = dict.fromkeys([*first, *chosen, *np.argsort(-doubts, kind="stable").tolist()])
         return [photo for photo in ordered if photo not in known]
+
+    def weights(self, guessed_elsewhere: Indices) -> Floats:
+        """Return how much each photo counts in each class, [photos, classes].
+
+        Args:
+            guessed_elsewhere: the guesses for other photos of the same run.
+        """
+        is_carried = self.teaching.carries_over and len(self.known) > 0
+        # Squaring removes most of the small scores that distant labels leave.
+        strengths = np.square(np.maximum(self.scores, 0)) if is_carried else self.scores
+        # A class that no photo shows would get a direction from noise, and the model would predict it.
+        occurs = np.isin(np.arange(self.scores.shape[1]), np.concatenate([self.guesses, guessed_elsewhere]))
+        weights = self.guess_weight * _shares(strengths * occurs)
+        weights[self.guesses == NO_CLASS] = 0
+        weights[self.known] = self.scores[self.known]
+        return weights
+
+    def for_others(self, teaching: Teaching) -> Lesson:
+        """Return the lesson for photos that have come later. It has the same trust, but carries no label over."""
+        lesson = teaching.after({})
+        return replace(lesson, process=lesson.process._replace(trust=self.trust))
+
+
+def _shares(rows: Floats) -> Floats:
+    shares: Floats = rows / np.maximum(rows.sum(axis=1, keepdims=True), _TINY)
+    return shares

@@ -43,6 +43,7 @@ class Answer(Frozen):
     """What the labeller has found for one photo, whether or not a person has labelled it."""
 
     guess: ClassIndex | None = Field(description="its best class, also if it is unsure; null if it has named none")
+    is_rejected: bool = optional(False, "whether the guess is too unlikely to become the photo's label")
     probabilities: tuple[tuple[ClassIndex, Share], ...] = optional((), "of its likeliest classes, if it has any")
     embedding: str = optional("", "of the photo, as little-endian float16 in base64, if it has one")
 

@@ -48,7 +48,8 @@ export function LabelsByClass(props: { run: OpenRun; counts: LabelCounts; detail
       <p class="lead">
         The users have {quantity(sum(rows.map(({ labels }) => labels)), 'labels')}. A person has given{' '}
         {counts.by_person > 0 ? counted(counts.by_person) : 'none'} of them.
-        {counts.labeller_weight < 1 &&
+        {counts.by_person > 0 &&
+          counts.labeller_weight < 1 &&
           ` A person's label has the weight 1, and one of the labeller ${counts.labeller_weight.toFixed(2)}.`}
       </p>
       <Bars rows={rows.slice(0, SHOWN_CLASSES)} most={most} />

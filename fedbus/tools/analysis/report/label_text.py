@@ -25,7 +25,7 @@ def labels_in_a_line(labels: LabelsReport) -> str:
 
 
 def weight_in_words(labels: LabelsReport) -> str:
-    """Return a sentence on the weight of the labeller's labels, or "" if they count as much as a person's."""
-    if labels.labeller_weight == 1:
+    """Return a sentence on the weight of the labeller's labels, or "" unless some by a person count more."""
+    if labels.labeller_weight == 1 or not labels.by_person:
         return ""
     return f"A person's label has the weight 1, and one of the labeller {labels.labeller_weight:.2f}."

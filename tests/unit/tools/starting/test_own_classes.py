@@ -197,7 +197,7 @@ def test_a_few_true_labels_outweigh_a_labeller_that_swaps_the_classes(
     )
     labelled = [event.data for event in run.events() if isinstance(event.data, ImagesLabelled)]
     assert sum(event.by_person for event in labelled) == 8
-    assert run.report().labels.labeller_weight == pytest.approx(1 / 16), "it makes up for a ninth true label"
+    assert run.report().labels.labeller_weight == 0.01
     assert LabelList.of_folder("photos").path.read_text("utf-8-sig").count(",folder,") == 8
     assert run.view.started.labeller_score.accuracy == 0
     assert run.view.evaluations[1].updated.accuracy == 1

@@ -1,21 +1,20 @@
 """A person's labels, the labeller's probabilities and its weight."""
 
-import base64
+from dataclasses import replace
 
 import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.agents.core.labels.combining import Comparison, comparisons_of, labeller_weight, weighted, with_true_labels
-from fedbus.agents.core.labels.doubt import doubts_of
 from fedbus.agents.core.labels.labels import RawLabel, likeliest, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError, unit_rows
 from fedbus.agents.core.learning.label_weights import as_matrix, as_weights, weights_problem
 from fedbus.agents.core.rounds.task_labels import with_task_labels
-from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS, WHOLE_WEIGHT, Answer, UserPhotos
+from fedbus.agents.core.schemas.photo_labels import MAX_WEIGHTS, WHOLE_WEIGHT, UserPhotos
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.providers import Provider
 from fedbus.agents.labeller.true_labels import WithTrueLabels
 from fedbus.class_sums.memory import HeadMemory
@@ -26,6 +25,9 @@ from tests.support.builders import config, labelled, run_started
 
 CLASSES = ("apple", "leek", "plum")
 LEAST = 0.4
+WITH_WEIGHTS = RunConfig.model_validate(
+    {**dict(config()), "strategy": "class-sums", "labelling": {"provider": "openai"}}
+)
 
 
 def labels_of(*rows):
@@ -36,43 +38,60 @@ def photos_with(*true_labels, reviewed=()):
     return UserPhotos(files=("a.jpg",) * len(true_labels), true_labels=true_labels, reviewed=reviewed)
 
 
-def test_each_photo_counts_by_its_probabilities_unless_it_shows_no_class_or_a_person_knows_better():
+async def final_labels(by_user, photos, *, least=LEAST):
+    """Return each user's final labels, and the users that were asked before the first was published."""
+    asked = []
+
+    async def label(user):
+        asked.append(user.user)
+        return by_user[user.user]
+
+    users = [UserShard(user=name, shard=None) for name in by_user]
+    labeller = WithTrueLabels(Provider(label, 1, min_probability=least), WITH_WEIGHTS, 3, photos)
+    await labeller.measure(users)
+    ahead = list(asked)
+    final = {user.user: await labeller.label(user) for user in users}
+    assert sorted(asked) == sorted(by_user)
+    return final, ahead
+
+
+async def test_each_photo_counts_by_its_probabilities_unless_it_shows_no_class_or_a_person_knows_better():
     sure, unsure, of_no_class = [0.75, 0.25, 0], [0.25, 0.375, 0.125], [0.125, 0, 0]
     labels = labels_of(sure, unsure, of_no_class, of_no_class)
-    photos = photos_with(None, None, None, 2)
     assert labels.labels == (0, None, None, None)
-    assert comparisons_of(labels, photos) == [Comparison(agrees=False, is_reviewed=False)]
-
-    final = weighted(with_true_labels(labels, photos), photos, weight=0.5, classes=3, least=LEAST)
+    by_user, _ = await final_labels({"u0": labels}, {"u0": photos_with(None, None, None, 2, reviewed=(3,))})
+    final = by_user["u0"]
     assert (final.labels, final.by_person) == ((0, 1, None, 2), 1)
     assert [image.index for image in final.dropped] == [2]
-    assert as_matrix(final.weights, 3).tolist() == [[0.375, 0.125, 0], [0.125, 0.1875, 0.0625], [0, 0, 0], [0, 0, 1]]
-    assert (final.answers[3].guess, final.labeller_weight) == (0, 0.5)
+    assert [answer.is_rejected for answer in final.answers] == [False, False, True, True]
+    guessed = final.labeller_weight * np.array([[0.75, 0.25, 0], [1 / 3, 1 / 2, 1 / 6], [0, 0, 0]])
+    np.testing.assert_allclose(as_matrix(final.weights, 3), [*guessed, [0, 0, 1]], atol=1e-3)
 
 
-@pytest.mark.parametrize(("weight", "expected"), [(1, ()), (0.25, (((1, WHOLE_WEIGHT // 4),), ()))])
-def test_a_labeller_without_probabilities_needs_weights_only_if_it_counts_less(weight, expected):
+@pytest.mark.parametrize(("true", "weight"), [(None, 1), (1, 1), (0, 0.06)])
+async def test_a_labeller_without_probabilities_needs_weights_only_if_it_counts_less(true, weight):
     labels = settle([RawLabel("leek"), RawLabel("I don't know")], LabelMatcher(CLASSES))
-    assert weighted(labels, photos_with(None, None), weight=weight, classes=3, least=0).weights == expected
+    photos = {"u0": photos_with(None, None), "u1": photos_with(true, None)}
+    final, ahead = await final_labels(dict.fromkeys(photos, labels), photos, least=None)
+    assert ahead == ([] if true is None else ["u1"]), "paid labels are published as they come"
+    assert final["u0"].labeller_weight == pytest.approx(weight, abs=0.02)
+    assert bool(final["u0"].weights) == (weight < 1)
 
 
-@pytest.mark.parametrize(
-    ("right", "wrong", "is_reviewed", "low", "high"),
-    [
-        pytest.param(0, 0, False, 1, 1, id="no true labels"),
-        pytest.param(15, 0, False, 1, 1, id="a perfect labeller"),
-        pytest.param(13, 2, False, 0.5, 0.6, id="a good one"),
-        pytest.param(5, 10, False, 0.01, 0.01, id="one that guesses"),
-        pytest.param(0, 1, False, 0.1, 0.2, id="one mistake"),
-        pytest.param(0, 3, False, 6 / 297, 6 / 297, id="too few labels to replace it"),
-        pytest.param(0, 15, True, 0.35, 0.45, id="corrections are no random sample"),
-        pytest.param(0, 150, True, 0.01, 0.01, id="but half of all labels are"),
-        pytest.param(0, 300, True, 1, 1, id="no label of the labeller is left"),
-    ],
-)
-def test_the_weight_of_the_labeller_follows_from_the_true_labels(right, wrong, is_reviewed, low, high):
-    comparisons = [Comparison(agrees, is_reviewed) for agrees in [True] * right + [False] * wrong]
-    assert low <= labeller_weight(comparisons, photos=300, classes=3) <= high
+@pytest.mark.parametrize("has_true_labels", [False, True])
+async def test_one_users_labels_reach_the_photos_of_all_others(has_true_labels):
+    embeddings, truth = clusters(900)
+    guess = likeliest(CLASSES, np.array([0.5, 0.25, 0.25]), LEAST)
+    raw_labels = [replace(guess, embedding=embedding.astype("<f2").tobytes()) for embedding in embeddings]
+    by_user = {f"u{user}": settle(raw_labels[user * 300 :][:300], LabelMatcher(CLASSES)) for user in range(3)}
+    photos = dict.fromkeys(by_user, photos_with(*[None] * 300))
+    if has_true_labels:
+        photos["u1"] = photos_with(*truth[:9].tolist(), *[None] * 291)
+    final, ahead = await final_labels(by_user, photos)
+    assert ahead == (["u1", "u0", "u2"] if has_true_labels else ["u0", "u1"])
+    expected = truth[600:] if has_true_labels else 0
+    assert np.mean(np.array(final["u2"].labels) == expected) > 0.95
+    assert final["u2"].labeller_weight == 0.5
 
 
 @given(st.integers(0, 2**32), st.integers(2, 40), st.sampled_from([0.05, 1]))
@@ -86,10 +105,7 @@ def test_the_short_form_keeps_the_largest_weights_and_stays_within_one_example(s
 @pytest.mark.parametrize(("examples", "pairs"), [(MAX_WEIGHTS // 2, MAX_WEIGHTS), (MAX_WEIGHTS + 1, 0)])
 def test_a_user_with_many_photos_keeps_fewer_weights_and_the_labeller_says_if_none(examples, pairs):
     assert sum(map(len, as_weights(np.full((examples, 4), 0.25)))) == pairs
-    settings = RunConfig.model_validate(
-        {**dict(config()), "strategy": "class-sums", "labelling": {"provider": "openai"}}
-    )
-    labeller = WithTrueLabels(Provider(None, 1), settings, 4, {"u0": photos_with(*[None] * examples)})
+    labeller = WithTrueLabels(Provider(None, 1), WITH_WEIGHTS, 4, {"u0": photos_with(*[None] * examples)})
     assert ("divide the photos among more users" in labeller.notice) == (pairs == 0)
 
 
@@ -130,23 +146,6 @@ def test_a_head_finds_the_classes_that_a_biased_labeller_never_names(with_gram):
     assert np.mean((features @ head.T).argmax(axis=1) == truth) > 0.9
     with pytest.raises(ImpossibleSumsError, match="counts"):
         sums.check(len(user))
-
-
-def test_a_sure_guess_is_doubted_if_similar_photos_have_another_class():
-    embeddings, truth = clusters(60)
-    guesses = [1, *truth[1:].tolist()]
-    answers = []
-    for index, (guess, embedding) in enumerate(zip(guesses, embeddings, strict=True)):
-        best = 0.6 if index == 1 else 0.8
-        probabilities = ((guess, best), ((guess + 2) % 3, 1 - best))
-        encoded = base64.b64encode(embedding.astype("<f2").tobytes()).decode()
-        answers.append(Answer(guess=guess, probabilities=probabilities, embedding=encoded))
-    *doubts, of_no_answer = doubts_of([*answers, Answer(guess=None)], [None] * 61, 3)
-    assert of_no_answer is None
-    assert np.argsort(doubts)[-1] == 0
-    assert doubts[0] > 0.5 > max(doubts[1:])
-    without_embeddings = [answer.model_copy(update={"embedding": ""}) for answer in answers]
-    assert np.argmax(doubts_of(without_embeddings, [None] * 60, 3)) == 1
 
 
 @pytest.mark.parametrize(
