@@ -25,6 +25,7 @@ from fedbus.bus.recording.lines import (
     Header,
     Include,
     NoHeaderError,
+    check_readable_size,
     line_error,
     lines_before_objects,
     numbered_lines,
@@ -127,6 +128,7 @@ async def record(
     Raises:
         ObjectMissingError, ObjectCorruptError, ObjectTimeoutError: an object that the recording needs cannot be read.
         RecordingNameError: ``path`` has another ending.
+        MalformedRecordingError: all objects together, or one of them, exceed what a reader accepts.
         OutputTakenError: ``path`` is another file than a recording, or has been edited.
         FedbusError: the run has no events, or a document that its events refer to is not valid.
     """
@@ -144,6 +146,8 @@ async def record(
     else:
         refs = [ref async for ref in read_needed_objects(bus, events, include, gone)]
     refs = [ref for ref in refs if ref.sha256 not in gone]
+    if include == "all":
+        check_readable_size(refs)
     with writing(path) as file:
         for line in lines_before_objects(run, "summary" if select else include, events, len(refs)):
             file.write(line)

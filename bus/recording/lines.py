@@ -173,12 +173,27 @@ def _read_object_line(file: IO[bytes], begun: bytes) -> bytes:
         size = Ref.model_validate_json(match[1]).size
     except ValidationError:
         raise ValueError("the object has no valid reference") from None
-    base64_bytes = 4 * ((size + 2) // 3)
-    most = min(MAX_LINE_BYTES, match.end() + base64_bytes + _TRAILER_BYTES)
+    most = min(MAX_LINE_BYTES, match.end() + _base64_bytes(size) + _TRAILER_BYTES)
     line = begun if begun.endswith(b"\n") else begun + file.readline(max(0, most + 1 - len(begun)))
     if len(line) > most:
         raise ValueError(f"it is larger than {most} bytes, the limit for an object of {size} bytes")
     return line
+
+
+def check_readable_size(refs: Sequence[Ref]) -> None:
+    """Raise MalformedRecordingError if a recording with all these objects would be too large to be read."""
+    lines = [len(object_line(ref, b"")) + _base64_bytes(ref.size) for ref in refs]
+    limits = (("its largest object", max(lines, default=0), MAX_LINE_BYTES), ("it", sum(lines), MAX_TOTAL_BYTES))
+    for what, size, limit in limits:
+        if size > limit:
+            raise MalformedRecordingError(
+                f"the recording could not be read again: {what} would take {size:,} bytes, and {limit:,} are allowed",
+                hint="leave out the examples with --include replay",
+            )
+
+
+def _base64_bytes(size: int) -> int:
+    return 4 * ((size + 2) // 3)
 
 
 def line_error(path: Path, line: int, cause: str) -> MalformedRecordingError:

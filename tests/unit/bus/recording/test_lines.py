@@ -13,7 +13,7 @@ import pytest
 
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.recording import lines
-from fedbus.bus.recording.files import load_recording
+from fedbus.bus.recording.files import bus_of, load_recording, record
 from fedbus.bus.recording.lines import numbered_lines
 from tests.conftest import SMALL_RUN
 
@@ -67,6 +67,17 @@ def test_lines_and_files_have_a_maximum_size(
             read(tmp_path, line)
     else:
         assert read(tmp_path, line) == [line]
+
+
+@pytest.mark.parametrize("name", ["MAX_LINE_BYTES", "MAX_TOTAL_BYTES"])
+async def test_examples_that_no_reader_would_accept_are_not_recorded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    recording = load_recording(SMALL_RUN)
+    monkeypatch.setattr(lines, name, LIMIT)
+    with pytest.raises(MalformedRecordingError, match=r"1,000 are allowed"):
+        await record(bus_of(recording), recording.run, tmp_path / "all.jsonl", include="all")
+    assert not list(tmp_path.iterdir())
 
 
 def test_a_decompression_bomb_needs_little_memory(tmp_path: Path) -> None:
