@@ -86,8 +86,8 @@ class WithTrueLabels:
         if self._provider.min_probability is not None:
             await self._ask_further([user for user in users if user.user not in self._asked])
         answers: list[Answer] = []
-        true_labels = {}
-        in_folders = set()
+        true_labels: dict[int, int] = {}
+        in_folders: set[int] = set()
         for name, labels in self._asked.items():
             start = len(answers)
             answers += labels.answers

@@ -39,7 +39,9 @@ class Process(NamedTuple):
 
     def scores(self, kernel: Floats, teacher: Floats) -> Floats:
         """Return the scores of photos that have these probabilities from the labeller."""
-        return _believed(teacher, self.trust) + (kernel + self.common) @ self.corrections
+        scores = _believed(teacher, self.trust)
+        scores += (kernel + self.common) @ self.corrections
+        return scores
 
     def resembles(self, kernel: Floats, is_marked: Mask) -> Mask:
         """Return whether each photo is like the marked ones among the labelled photos."""
@@ -93,7 +95,8 @@ def one_hot(columns: Indices, width: int) -> Floats:
 
 
 def _believed(teacher: Floats, trust: float) -> Floats:
-    return trust * teacher + (1 - trust) / teacher.shape[1]
+    believed: Floats = trust * teacher + (1 - trust) / teacher.shape[1]
+    return believed
 
 
 def _trust(inverse: Floats, teacher: Floats, targets: Floats, evidence: Floats) -> float:

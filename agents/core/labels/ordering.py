@@ -25,7 +25,8 @@ _TINY = 1e-12
 def doubts_of(scores: Floats) -> Floats:
     """Return how close each photo's two best classes are, from nearly 0 to 1."""
     second, best = np.partition(np.pad(scores, ((0, 0), (1, 0))), -2, axis=1)[:, -2:].T
-    return np.square(np.clip(1 - (best - second), _LEAST_DOUBT, 1))
+    doubts: Floats = np.square(np.clip(1 - (best - second), _LEAST_DOUBT, 1))
+    return doubts
 
 
 def needs_of(doubts: Floats, novelty: Floats, teacher: Floats, unconfirmed: Sequence[int]) -> Floats:

@@ -96,7 +96,7 @@ def _whitened(embeddings: Floats, sample: Floats) -> Floats:
     variances, axes = np.linalg.eigh(centred.T @ centred)
     noise = _NOISE_SHARE * variances.sum() / min(sample.shape) + _TINY
     scaled_axes = axes / (np.maximum(variances, 0) + noise) ** (_WHITENING / 2)
-    rows = (embeddings - centre) @ scaled_axes.astype(np.float32)
+    rows: Floats = (embeddings - centre) @ scaled_axes.astype(np.float32)
     rows /= np.maximum(np.linalg.norm(rows, axis=1, keepdims=True), _TINY)
     return rows
 
@@ -104,5 +104,6 @@ def _whitened(embeddings: Floats, sample: Floats) -> Floats:
 def _strongest(cosines: Floats) -> tuple[Indices, Floats]:
     """Return the columns of each row's largest cosines, and the strengths of these edges."""
     count = min(_NEIGHBOURS, cosines.shape[1])
-    nearest = np.argpartition(-cosines, count - 1, axis=1)[:, :count]
+    # A view would keep all columns in memory.
+    nearest = np.argpartition(-cosines, count - 1, axis=1)[:, :count].copy()
     return nearest, np.take_along_axis(cosines, nearest, axis=1) ** 3

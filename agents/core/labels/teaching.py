@@ -15,6 +15,7 @@ import numpy as np
 from fedbus.agents.core.labels.carrying_over import Mask, Process, evidence_of, fitted, one_hot
 from fedbus.agents.core.labels.ordering import covering, doubts_of, needs_of
 from fedbus.agents.core.labels.similarity import Floats, Indices, Similarity
+from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.photo_labels import Answer
 
 NO_CLASS = -1
@@ -67,6 +68,7 @@ class Teaching:
             return Similarity(self.embeddings)
         return Similarity(np.sqrt(self.teacher))
 
+    @one_thread()
     def after(self, labels: Mapping[int, int], *, in_folders: Collection[int] = ()) -> Lesson:
         """Return what follows if a person has given these classes to these photos.
 
@@ -137,6 +139,7 @@ class Lesson:
         """The classes that the person has given to no photo."""
         return tuple(np.setdiff1d(np.arange(self.scores.shape[1]), self.guesses[self.known]).tolist())
 
+    @one_thread()
     def order(self, first: Sequence[int] = ()) -> list[int]:
         """Return the photos without a person's label, the most useful first.
 
