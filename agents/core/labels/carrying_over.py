@@ -23,7 +23,7 @@ _CORRECTIONS_PER_CONFIRMATION = 4
 
 
 class Process(NamedTuple):
-    """What a person's labels say. A ``kernel`` tells how much each of them says about each photo, [photos, labels].
+    """The process after a person's labels. A ``kernel`` is the similarity of photos to these, [photos, labels].
 
     Attributes:
         trust: how far the labeller's probabilities are believed, from 0 for not at all to 1.
@@ -72,7 +72,7 @@ def fitted(kernel: Floats, teacher: Floats, labels: Indices, evidence: Floats) -
 
 
 def evidence_of(confirms: Mask, is_sample: Mask, photos: int) -> Floats:
-    """Return how much each label says about the labeller, from 0 to 1.
+    """Return how much each label counts for the trust, from 0 to 1.
 
     Args:
         confirms: whether each label is the labeller's best class.

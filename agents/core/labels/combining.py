@@ -1,4 +1,4 @@
-"""Put a person's labels, and what follows from them, into a user's labels."""
+"""Add a person's labels and the weights of a ``Lesson`` to a user's labels."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.photo_labels import Answer, UserPhotos
 
 
 def with_answers(labels: UserLabels, *, least: float | None) -> UserLabels:
-    """Return the labeller's labels with an answer for each photo, which says whether its guess is rejected.
+    """Return the labeller's labels with an answer for each photo. Mark the rejected guesses.
 
     Args:
         least: in a run with weights, a photo is useful if all classes together are so probable, even if none alone is.

@@ -42,7 +42,8 @@ class Similarity:
 
     def to_landmarks(self, photos: Indices) -> Floats:
         """Return the cosines [photos, landmarks], or 0 where they are negative."""
-        return np.maximum(self._directions[photos] @ self._of_landmarks.T, 0)
+        cosines: Floats = np.maximum(self._directions[photos] @ self._of_landmarks.T, 0)
+        return cosines
 
     @cached_property
     def among_landmarks(self) -> Floats:
@@ -50,7 +51,7 @@ class Similarity:
         return self.to_landmarks(self.landmarks)
 
     def kernel(self, photos: Indices) -> Floats:
-        """Return how much the labels of these photos say about each photo, from 0 to 1, as [all photos, photos].
+        """Return how strongly the labels of these photos affect each photo, from 0 to 1, as [all photos, photos].
 
         One half follows chains of similar photos, and the other half is the direct similarity.
         """

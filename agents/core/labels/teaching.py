@@ -20,7 +20,7 @@ from fedbus.agents.core.schemas.photo_labels import Answer
 
 NO_CLASS = -1
 MOST_CARRIED = 1_000
-"""Of more labels, a sample of this size is carried over, because the time grows with their cube."""
+"""Most labels that are carried over, because the time grows with their cube. Beyond that, a sample is used."""
 _GUESSED_WEIGHT = 0.5
 """The weight of a guess if labels are carried over."""
 _TRUST_EXPONENT = 3
@@ -70,7 +70,7 @@ class Teaching:
 
     @one_thread()
     def after(self, labels: Mapping[int, int], *, in_folders: Collection[int] = ()) -> Lesson:
-        """Return what follows if a person has given these classes to these photos.
+        """Return the lesson if a person has given these classes to these photos.
 
         Args:
             in_folders: those of the photos that the person has sorted, without seeing the labeller's guesses.
@@ -106,13 +106,13 @@ class Teaching:
 
 @dataclass(frozen=True, eq=False)
 class Lesson:
-    """What follows from a person's labels.
+    """The class of each photo after a person's labels.
 
     Attributes:
         known: the photos that the person has labelled.
         scores: [photos, classes], near 1 for a photo's class and near 0 for the others.
         guesses: each photo's class, or ``NO_CLASS``.
-        kernel: how much each label of ``process`` says about each photo, [photos, labels].
+        kernel: the similarity of each photo to the labelled ones of ``process``, [photos, labels].
     """
 
     teaching: Teaching
@@ -124,7 +124,7 @@ class Lesson:
 
     @property
     def trust(self) -> float:
-        """How far the labeller's probabilities are believed, from 0 to 1. It is no accuracy."""
+        """How far the labeller's probabilities are believed, from 0 to 1. This is not its accuracy."""
         return self.process.trust
 
     @property
