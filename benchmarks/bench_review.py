@@ -19,7 +19,7 @@ from benchmarks.common import write
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.server import review_page
 from fedbus.tools.system.chromium import find_chromium
-from tests.support.label_lists import listed, random_photos
+from tests.support.label_lists import grouped_photos, listed
 
 FEW, MANY = 200, 5_000
 CLASSES = [f"class {number}" for number in range(34)]
@@ -79,7 +79,7 @@ async def measure(folder: Path) -> dict[str, dict[str, float]]:
         browser = await playwright.chromium.launch(executable_path=find_chromium(), args=flags)
         for count in (FEW, MANY):
             os.environ["FEDBUS_REVIEW_FOLDER"] = str(folder / str(count))
-            photos = random_photos(count, CLASSES, SIDE)
+            photos = grouped_photos(count, CLASSES, SIDE)
             started = time.process_time()
             labels = await listed(photos, CLASSES)
             writing_ms = 1e3 * (time.process_time() - started)

@@ -15,6 +15,7 @@ from playwright.async_api import Browser, Page, expect
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.agents.runtime.web import listening
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.review import server
@@ -24,7 +25,7 @@ from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
-from tests.support.label_lists import listed, random_photos, with_originals
+from tests.support.label_lists import grouped_photos, listed, random_photos, with_originals
 from tests.support.small_data import few_held_out
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -41,11 +42,25 @@ async def page(chromium: Browser, client_page: Path, monkeypatch: pytest.MonkeyP
     assert problems == []
 
 
+def rows_of(labels: LabelList) -> list[dict[str, str]]:
+    return list(csv.DictReader(labels.path.read_text("utf-8-sig").splitlines()))
+
+
 async def saved(page: Page, labels: LabelList) -> dict[str, str]:
     """Wait until the page has saved, and return a person's labels in the CSV file, by file."""
     await expect(page.locator("#saving")).to_have_text("saved")
-    with labels.path.open(encoding="utf-8-sig") as file:
-        return {row["file"]: row["label"] for row in csv.DictReader(file) if row["given_by"] == "person"}
+    return {row["file"]: row["label"] for row in rows_of(labels) if row["given_by"] == "person"}
+
+
+async def shown_files(page: Page) -> list[str]:
+    await page.locator(".tile").first.wait_for()
+    return list(await page.locator(".tile").evaluate_all("tiles => tiles.map(tile => tile.title)"))
+
+
+async def by_class(page: Page, address: str) -> None:
+    """Open the page with a view whose order is fixed."""
+    await page.goto(address)
+    await page.get_by_role("button", name="All by class").click()
 
 
 async def press(page: Page, *keys: str) -> None:
@@ -54,43 +69,71 @@ async def press(page: Page, *keys: str) -> None:
         await page.keyboard.press(key)
 
 
+async def test_a_label_gives_a_new_order_and_new_guesses_but_moves_no_photo_in_use(page: Page) -> None:
+    labels = await listed(grouped_photos(15))
+    async with review_page(labels) as address:
+        await page.goto(address)
+        before = await shown_files(page)
+        assert before == [row["file"] for row in rows_of(labels)]
+        await expect(page.locator("#unconfirmed")).to_contain_text("apple, pear, leek")
+        pointed_at = page.locator(f".tile[title='{before[7]}']")
+        await pointed_at.hover()
+        place = await pointed_at.bounding_box()
+        for step in range(5):
+            files = await shown_files(page)
+            await press(page, str(int(Path(files[step]).stem) % 3 + 1))
+            await saved(page, labels)
+            assert (await shown_files(page))[: step + 2] == files[: step + 2]
+        assert await pointed_at.bounding_box() == place
+        assert await shown_files(page) != before
+        await press(page, "Home")
+        carried = sum(row["given_by"] == "similar" for row in rows_of(labels))
+        await expect(page.locator(".tile[data-state=carried]")).to_have_count(carried)
+        await expect(page.locator("#changes")).to_have_text(f"{carried} guesses changed by your last 5 labels")
+        await expect(page.locator("#unconfirmed")).to_contain_text("Every class")
+
+
 async def test_one_key_or_click_corrects_confirms_or_undoes(page: Page) -> None:
     labels = await listed(random_photos(12))
     tiles = page.locator(".tile")
     async with review_page(labels) as address:
         await page.goto(address)
-        await expect(tiles.locator(".file")).to_have_text([f"{number:02}.jpg" for number in range(11, -1, -1)])
         await expect(tiles.locator("canvas[data-state=drawn]")).to_have_count(12)
         await expect(page.locator(".list [aria-current=true]")).to_have_text("Unchecked 12")
         assert "token" not in page.url
-        await press(page, "1", "Enter", "3")
-        await page.locator(".choices").get_by_role("button", name="pear").click()
-        expected = {"train/11.jpg": "apple", "train/10.jpg": "pear", "train/09.jpg": "leek", "train/08.jpg": "pear"}
-        assert await saved(page, labels) == expected
-        await expect(page.locator("#progress")).to_contain_text("3 corrected, 1 confirmed")
-        await expect(tiles.first).to_contain_text("11.jpg")
+        await page.get_by_role("button", name="apple 4").click()
+        first, second, third, _ = await shown_files(page)
+        await press(page, "3")
+        await page.locator("#confirm").dblclick()
+        await page.locator(".choices").get_by_role("button", name="pear").dblclick()
+        assert await saved(page, labels) == {first: "leek", second: "apple", third: "pear"}
+        await expect(page.locator("#progress")).to_contain_text("2 corrected, 1 confirmed")
 
         await page.locator("#undo").click()
-        await press(page, "Control+z", "Home", "Delete")
-        assert await saved(page, labels) == {"train/10.jpg": "pear"}
-        await press(page, "Control+z")
+        # Caps Lock gives a capital without Shift.
+        await press(page, "Control+Z", "Home", "Delete")
+        assert await saved(page, labels) == {}
+        await press(page, "Control+z", "ArrowRight", " ")
+        await expect(page.get_by_role("dialog")).to_contain_text(second)
+        for key in ("Enter", "2", "ArrowLeft", "Delete"):
+            await page.keyboard.press(key)
+        await expect(page.get_by_role("dialog")).to_contain_text(third)
+        await page.keyboard.press(" ")
+        await expect(page.get_by_role("dialog")).to_be_hidden()
+        assert await saved(page, labels) == {first: "leek", second: "apple"}
 
-        # The address has lost its token, and the order is new.
-        assert await saved(page, labels) == {"train/11.jpg": "apple", "train/10.jpg": "pear"}
+        # The address has lost its token.
         await page.reload()
         await expect(tiles).to_have_count(10)
         await page.get_by_role("button", name="All by class").click()
-        await expect(page.locator(".section")).to_have_text(["apple5", "pear4", "leek3"])
-        await press(page, "ArrowDown", " ")
-        await expect(page.get_by_role("dialog")).to_contain_text("train/07.jpg")
-        await page.keyboard.press("Escape")
+        await expect(page.locator(".section")).to_have_text(["apple3", "pear4", "leek5"])
 
         await page.evaluate(AXE.read_text())
         assert await problems_of(page) == []
         await page.set_viewport_size({"width": 390, "height": 844})
         await page.emulate_media(color_scheme="dark")
-        await page.get_by_label("View", exact=True).select_option(label="leek (3)")
-        await expect(tiles).to_have_count(3)
+        await page.get_by_label("View", exact=True).select_option(label="leek (5)")
+        await expect(tiles).to_have_count(5)
         assert await low_controls(page) == []
         assert await problems_of(page) == []
         assert await page.evaluate("document.documentElement.scrollWidth") == 390
@@ -107,7 +150,8 @@ async def test_a_wide_photo_is_whole_and_a_phone_shows_all_classes(page: Page, t
         await press(page, " ")
         large = page.get_by_role("dialog").locator("canvas")
         await expect(large).to_have_attribute("width", "900")
-        assert await large.evaluate("canvas => canvas.clientWidth / canvas.clientHeight") == pytest.approx(3, abs=0.02)
+        await expect(large).to_have_attribute("height", "300")
+        await expect(large).to_have_css("object-fit", "contain")
         await page.keyboard.press("Escape")
 
         await page.set_viewport_size({"width": 390, "height": 844})
@@ -122,11 +166,27 @@ async def test_a_wide_photo_is_whole_and_a_phone_shows_all_classes(page: Page, t
 async def test_holding_the_keys_for_undo_takes_back_one_step(page: Page) -> None:
     labels = await listed(random_photos(3))
     async with review_page(labels) as address:
-        await page.goto(address)
+        await by_class(page, address)
         await press(page, "1", "1")
         for key in ("Control", "z", "z"):
             await page.keyboard.down(key)
-        assert await saved(page, labels) == {"train/02.jpg": "apple"}
+        assert await saved(page, labels) == {"train/00.jpg": "apple"}
+
+
+async def test_enter_has_one_meaning_and_a_search_takes_arrows_and_digits(page: Page) -> None:
+    classes = ["leek", "lemon", "2up"]
+    labels = await listed(random_photos(3, classes), classes)
+    offers_enter = page.get_by_role("button").filter(has_text="Enter")
+    async with review_page(labels) as address:
+        await by_class(page, address)
+        await press(page, "l", "e")
+        await expect(offers_enter).to_have_text(["leekEnter"])
+        await page.locator(".tile").first.click()
+        await expect(offers_enter).to_have_text(["Confirm Enter"])
+        await press(page, "l", "e", "ArrowDown", "Enter")
+        await press(page, "2", "u", "p", "Enter")
+        await press(page, "1")
+        assert await saved(page, labels) == {"train/00.jpg": "lemon", "train/01.jpg": "2up", "train/02.jpg": "leek"}
 
 
 async def test_a_long_list_has_few_tiles_and_typing_finds_a_class(page: Page) -> None:
@@ -139,32 +199,51 @@ async def test_a_long_list_has_few_tiles_and_typing_finds_a_class(page: Page) ->
         assert await page.locator(".tile").count() < 60
         await page.keyboard.type("apf\n")
         await expect(page.locator(".tile[aria-selected=true] .label")).to_have_text(classes[-1])
-        assert await saved(page, labels) == {"train/00.jpg": classes[-1]}
+        assert await saved(page, labels) == {(await shown_files(page))[-1]: classes[-1]}
         await page.set_viewport_size({"width": 390, "height": 844})
         choices = page.locator(".choices")
         assert await choices.evaluate("list => list.scrollWidth === list.clientWidth && list.clientHeight < 200")
 
 
-async def test_two_tabs_and_a_server_that_ends_lose_no_correction(page: Page) -> None:
-    labels = await listed(random_photos(4))
+async def test_undo_in_one_tab_keeps_the_later_label_of_another(page: Page) -> None:
+    labels = await listed(random_photos(3))
     other = await page.context.new_page()
     async with review_page(labels) as address:
-        await page.goto(address)
-        await other.goto(address)
-        await press(other, "End", "2")
+        for tab in (page, other):
+            await by_class(tab, address)
+        for tab, key in ((page, "2"), (other, "3")):
+            await press(tab, key)
+            await saved(tab, labels)
+        await press(page, "Control+z")
+        await expect(page.locator(".last-step")).to_contain_text("not undone")
+        await expect(page.locator(".tile .label").first).to_have_text("leek")
+        assert await saved(page, labels) == {"train/00.jpg": "leek"}
+        await press(other, "1")
         await saved(other, labels)
-        await press(page, "2")
-        assert len(await saved(page, labels)) == 2
         await page.evaluate("dispatchEvent(new Event('focus'))")
         await expect(page.locator("#progress")).to_contain_text("2 corrected")
+
+
+async def test_labels_outlast_a_server_that_ends_and_a_reload_or_a_port_that_is_taken(page: Page) -> None:
+    labels = await listed(random_photos(3))
+    async with review_page(labels) as address:
+        await by_class(page, address)
+    await press(page, "2", "3")
+    await expect(page.locator("#saving")).to_have_text("2 unsaved")
+    await expect(page.locator("#lost code")).to_have_text(labels.review_command)
+    page.on("dialog", lambda dialog: dialog.accept())
+    await page.goto("about:blank")
+    async with review_page(labels) as address:
+        await by_class(page, address)
+        assert await saved(page, labels) == {"train/00.jpg": "pear", "train/01.jpg": "leek"}
     await press(page, "1")
     await expect(page.locator("#saving")).to_have_text("1 unsaved")
-    await expect(page.locator("#lost code")).to_have_text(labels.review_command)
-    async with review_page(labels) as address:
-        await page.get_by_label("New address").fill(address)
-        await page.get_by_role("button", name="Continue there").click()
-        await page.wait_for_url(address.partition("#")[0])
-        assert await saved(page, labels) == {"train/03.jpg": "pear", "train/02.jpg": "apple", "train/00.jpg": "pear"}
+    with listening(server.HOST, httpx2.URL(address).port or 0, hint=""):
+        async with review_page(labels) as address:
+            await page.get_by_label("New address").fill(address)
+            await page.get_by_role("button", name="Continue there").click()
+            await page.wait_for_url(address.partition("#")[0])
+            assert await saved(page, labels) == {"train/00.jpg": "apple", "train/01.jpg": "leek"}
 
 
 async def test_unsaved_labels_of_another_list_stay_in_the_address(page: Page) -> None:
@@ -200,4 +279,7 @@ async def test_only_an_administrator_gets_there_from_the_page_of_a_run(
         await expect(review.locator(".tile canvas").first).to_have_attribute("data-state", "drawn")
         await review.keyboard.type("coat\n")
         await expect(review.locator("#progress")).to_contain_text("1 corrected")
-        assert [*(await saved(review, LabelList.of_folder(users.manifest.name))).values()] == ["coat"]
+        labels = LabelList.of_folder(users.manifest.name)
+        assert [*(await saved(review, labels)).values()] == ["coat"]
+        with labels.opened() as store:
+            assert store.port() == httpx2.URL(url).port, "the list's own server gets the browser's unsaved labels"

@@ -76,5 +76,5 @@ async def test_the_same_command_again_trains_with_the_corrections(shell: Shell) 
 
     assert "2 corrections" in await demo("second")
     assert labels_of(shell.folder / "second") - labels_of(shell.folder / "first") == {ON_THE_PAGE: 1, IN_THE_FILE: 1}
-    assert path.read_text("utf-8-sig").count(",person,") == 2
+    assert path.read_text("utf-8-sig").count(";person;") == 2
     assert contents(shell.folder / "photos", shell.folder / "first") == untouched

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import AsyncIterator, Iterable, Sequence
 from pathlib import Path
 
@@ -9,12 +10,13 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
+from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.image_format import ImageFormat
 from fedbus.tools.review.from_run import fill_list
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.store import ListedRun
-from fedbus.tools.run_control.run_labels import LabelledPhoto, Opinion
+from fedbus.tools.run_control.run_labels import LabelledPhoto
 
 CLASSES = ("apple", "pear", "leek")
 NAME = "shop"
@@ -27,18 +29,41 @@ def random_pixels(seed: int, side: int = 32) -> NDArray[np.uint8]:
 
 
 def random_photos(count: int, classes: Sequence[str] = CLASSES, side: int = 32) -> list[LabelledPhoto]:
-    """Return photos whose labels go through the classes in turn. Each is more doubtful than the one before."""
+    """Return photos whose labels go through the classes in turn. They have probabilities, but no embeddings."""
     photos = []
     for number in range(count):
         label = number % len(classes)
-        doubt = number / count
-        opinion = Opinion(guess=label, probability=1 - doubt, doubt=doubt, runners_up=((label + 1) % len(classes),))
-        photos.append(LabelledPhoto(f"train/{number:02}.jpg", random_pixels(number, side), label, False, opinion))
+        probability = 1 - number / count / 2
+        probabilities = ((label, probability), ((label + 1) % len(classes), 1 - probability))
+        answer = Answer(guess=label, probabilities=probabilities)
+        photos.append(LabelledPhoto(f"train/{number:02}.jpg", random_pixels(number, side), label, False, answer))
+    return photos
+
+
+def grouped_photos(
+    count: int, classes: Sequence[str] = CLASSES, side: int = 32, width: int = 32
+) -> list[LabelledPhoto]:
+    """Return photos whose true classes go in turn. Their embeddings show that, but the labeller prefers the first."""
+    random = np.random.default_rng(0)
+    centres = random.normal(size=(len(classes), width))
+    photos = []
+    for number in range(count):
+        embedding = centres[number % len(classes)] + random.normal(0, 0.3, width)
+        encoded = base64.b64encode((embedding / np.linalg.norm(embedding)).astype("<f2").tobytes()).decode()
+        probability = round(random.uniform(0.5, 0.7), 3)
+        probabilities = ((0, probability), (int(random.integers(1, len(classes))), 1 - probability))
+        answer = Answer(guess=0, probabilities=probabilities, embedding=encoded)
+        photos.append(LabelledPhoto(f"train/{number:02}.jpg", random_pixels(number, side), 0, False, answer))
     return photos
 
 
 async def listed(
-    photos: Iterable[LabelledPhoto], classes: Sequence[str] = CLASSES, *, run: int = 1, notes: list[str] | None = None
+    photos: Iterable[LabelledPhoto],
+    classes: Sequence[str] = CLASSES,
+    *,
+    run: int = 1,
+    notes: list[str] | None = None,
+    carries_over: bool = True,
 ) -> LabelList:
     """Write the list of the folder ``NAME`` for the run with this number. Later runs have higher numbers."""
 
@@ -47,7 +72,7 @@ async def listed(
             yield photo
 
     labels = LabelList.of_folder(NAME)
-    listed_run = ListedRun(name=f"run-{run}", started_at=run, classes=tuple(classes))
+    listed_run = ListedRun(name=f"run-{run}", started_at=run, classes=tuple(classes), carries_over=carries_over)
     await fill_list(labels, listed_run, one_by_one(), ([] if notes is None else notes).append)
     return labels
 

@@ -1,15 +1,17 @@
-/** The frame of the page, and its keys. */
+/** The frame of the page. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { asSentence, counted, quantity } from '../dashboard/format';
+import { asSentence, counted } from '../dashboard/format';
+import { Enlarged } from './enlarged';
 import { Grid } from './grid';
+import { actionOf } from './keys';
 import { Navigation } from './navigation';
-import { Enlarged, Panel } from './panel';
+import { Panel } from './panel';
+import { Progress } from './progress';
 import { ServerLost } from './server_lost';
 import type { Session } from './session';
 import { type Thumbnails, ThumbnailSource } from './thumbnail';
-import { hasDoubts, type View } from './views';
-import { titleOf } from './wording';
+import type { View } from './views';
 
 const EMPTY_VIEWS: Readonly<Record<View['kind'], string>> = {
   unchecked: 'You have checked every photo.',
@@ -33,7 +35,8 @@ export const Header = ({ children }: { children?: ComponentChildren }): JSX.Elem
 export function App({ session, thumbnails }: { session: Session; thumbnails: Thumbnails }): JSX.Element {
   const { chosen, failure, problem } = session;
   const grid = useRef<HTMLDivElement>(null);
-  const search = useRef<HTMLInputElement>(null);
+  const field = useRef<HTMLInputElement>(null);
+  const dialog = useRef<HTMLDialogElement>(null);
   const isHandingOver = useRef(false);
   const [isEnlarged, setIsEnlarged] = useState(false);
   const source = useMemo(() => ({ thumbnails, isOnline: failure === null }), [failure === null]);
@@ -42,8 +45,14 @@ export function App({ session, thumbnails }: { session: Session; thumbnails: Thu
 
   useLayoutEffect(() => {
     focusGrid();
+    const toggleSize = (): void => (dialog.current?.open ? dialog.current.close() : enlarge());
+    const search = (): void => {
+      dialog.current?.close();
+      field.current?.focus();
+    };
     const onKey = (event: KeyboardEvent): void => {
-      const action = actionOf(event, session, { grid: grid.current!, search: search.current, enlarge });
+      const isOnPhotos = [grid.current, dialog.current, document.body].includes(event.target as HTMLElement);
+      const action = actionOf(event, session, { isOnPhotos, toggleSize, search });
       if (action === null) return;
       event.preventDefault();
       action();
@@ -83,7 +92,7 @@ export function App({ session, thumbnails }: { session: Session; thumbnails: Thu
           )}
         </div>
         <div class="photos">
-          <Summary session={session} />
+          <Progress session={session} />
           {chosen === null && <p class="empty">{EMPTY_VIEWS[session.view.kind]}</p>}
           <Grid session={session} element={grid} onEnlarge={enlarge} />
           <p class="last-step" role="status">
@@ -91,11 +100,13 @@ export function App({ session, thumbnails }: { session: Session; thumbnails: Thu
           </p>
         </div>
         {chosen !== null && (
-          <Panel session={session} photo={chosen} search={search} onEnlarge={enlarge} onDone={focusGrid} />
+          <Panel session={session} photo={chosen} field={field} onEnlarge={enlarge} onDone={focusGrid} />
         )}
         <Navigation session={session} onDone={focusGrid} />
       </main>
-      {isEnlarged && chosen !== null && <Enlarged photo={chosen} onClose={() => setIsEnlarged(false)} />}
+      {isEnlarged && chosen !== null && (
+        <Enlarged session={session} photo={chosen} dialog={dialog} onClose={() => setIsEnlarged(false)} />
+      )}
     </ThumbnailSource.Provider>
   );
 }
@@ -106,32 +117,6 @@ export const Failure = ({ message }: { message: string }): JSX.Element => (
   </p>
 );
 
-function Summary({ session: { corrections, counts, review, view, shown } }: { session: Session }): JSX.Element {
-  const order = hasDoubts(review.photos, corrections) ? 'The most doubtful photos come first. ' : '';
-  return (
-    <div class="summary">
-      <h2>
-        <bdi>{titleOf(view)}</bdi> <small>{quantity(shown.length, 'photos')}</small>
-      </h2>
-      <small class="source">
-        <code>{review.file}</code> from <bdi>{review.run}</bdi>
-      </small>
-      <p class="lead" id="progress">
-        {counts.corrected + counts.confirmed === 0 ? (
-          `${order}Confirm or correct labels, and the next run trains with them.`
-        ) : (
-          <>
-            <b>
-              {counted(counts.corrected)} corrected, {counted(counts.confirmed)} confirmed.
-            </b>{' '}
-            Each new run on these photos trains with them.
-          </>
-        )}
-      </p>
-    </div>
-  );
-}
-
 function SavingChip({ session: { unsaved, failure } }: { session: Session }): JSX.Element {
   let [kind, text] = ['completed', 'saved'];
   if (unsaved.size > 0) [kind, text] = ['running', 'saving'];
@@ -141,37 +126,4 @@ function SavingChip({ session: { unsaved, failure } }: { session: Session }): JS
       {text}
     </span>
   );
-}
-
-interface Controls {
-  readonly grid: HTMLElement;
-  readonly search: HTMLInputElement | null;
-  readonly enlarge: () => void;
-}
-
-/** Return what a key does, or null if it is the browser's. Single keys count only while the grid has the focus. */
-function actionOf(event: KeyboardEvent, session: Session, { grid, search, enlarge }: Controls): (() => void) | null {
-  const { key, target } = event;
-  const { chosen, choices, review, corrections } = session;
-  if (event.ctrlKey || event.metaKey) {
-    const isUndo = key === 'z' && !(target instanceof HTMLInputElement);
-    if (!isUndo) return null;
-    // Undone steps cannot be restored, so holding the keys undoes only one.
-    return event.repeat ? () => {} : () => session.undo();
-  }
-  const isInGrid = target === grid || target === document.body;
-  if (!isInGrid || event.altKey || chosen === null) return null;
-  // A key that is held down must not label photos that the person has not seen.
-  if (event.repeat && /^(Enter|[1-9])$/.test(key)) return () => {};
-  if (key === 'Enter') return () => session.confirm();
-  if (key === 'Delete' || key === 'Backspace') return () => session.takeBack();
-  if (key === ' ') return enlarge;
-  if (key === '/') return () => search?.focus();
-  if (/^[1-9]$/.test(key)) {
-    const label = choices.for(chosen, review.photos, corrections)[Number(key) - 1];
-    return label === undefined ? null : () => session.correct(label);
-  }
-  // The browser then types the letter into the field.
-  if (/^[\p{L}0]$/u.test(key)) search?.focus();
-  return null;
 }

@@ -15,7 +15,7 @@ const SCROLL_STEP = 200;
 /** Pixels around the tiles, for the ring of the chosen one. */
 const PADDING = 4;
 const PAGE_LINES = 3;
-const MARKS = { corrected: '✎', confirmed: '✓', folder: '✓', unlabelled: '', labeller: '' };
+const MARKS = { corrected: '✎', confirmed: '✓', folder: '✓', unlabelled: '', labeller: '', carried: '' };
 
 interface GridProps {
   session: Session;
@@ -39,7 +39,9 @@ export function Grid({ session, element, onEnlarge }: GridProps): JSX.Element {
     const bottom = chosenRow.top + chosenRow.height + 2 * PADDING;
     grid.scrollTop = Math.min(top, Math.max(grid.scrollTop, bottom - grid.clientHeight));
     setScrolled(inSteps(grid.scrollTop));
-  }, [position, layout, session.said]);
+    // A new order gives a new layout, but must not take back what the person has scrolled.
+  }, [position, chosenRow?.top, session.view, session.said]);
+  usePointer(session);
 
   const move = (event: KeyboardEvent): void => {
     const targets: Readonly<Record<string, () => number>> = {
@@ -103,10 +105,10 @@ interface TileProps {
 }
 
 function Tile({ session, position, place, onEnlarge }: TileProps): JSX.Element {
-  const { corrections, shown } = session;
+  const { shown } = session;
   const photo = shown[position]!;
-  const label = labelOf(photo, corrections);
-  const state = stateOf(photo, corrections);
+  const label = labelOf(photo, session);
+  const state = stateOf(photo, session);
   const isOpen = MARKS[state] === '';
   return (
     <div
@@ -131,9 +133,10 @@ function Tile({ session, position, place, onEnlarge }: TileProps): JSX.Element {
       <bdi class="label">{label ?? (photo.guess === null ? NO_LABEL : `${photo.guess}?`)}</bdi>
       <span class="caption">
         <bdi class="file">{baseName(photo.file)}</bdi>
-        {isOpen && photo.probability !== null && <small>{percent(photo.probability)}</small>}
+        {state === 'carried' && <small>similar</small>}
+        {isOpen && state !== 'carried' && photo.probability !== null && <small>{percent(photo.probability)}</small>}
       </span>
-      <span class="unseen">{originOf(photo, corrections)}</span>
+      <span class="unseen">{originOf(photo, session)}</span>
     </div>
   );
 }
@@ -143,6 +146,21 @@ const tileId = (position: number): string => `photo-${position}`;
 const remPixels = (): number => parseFloat(getComputedStyle(document.documentElement).fontSize);
 const inPixels = (lengths: Readonly<Record<string, number>>): Record<string, string> =>
   Object.fromEntries(Object.entries(lengths).map(([name, length]) => [name, `${length}px`]));
+
+/** Let the session find the tile under the pointer. Scrolling changes that without any event of the pointer. */
+function usePointer(session: Session): void {
+  useLayoutEffect(() => {
+    const follow = ({ clientX, clientY }: PointerEvent): void => {
+      session.pointedAt = () => {
+        const tile = document.elementFromPoint(clientX, clientY)?.closest('.tile');
+        return tile ? Number(tile.getAttribute('aria-posinset')) - 1 : null;
+      };
+    };
+    const events = ['pointermove', 'pointerdown'] as const;
+    for (const name of events) addEventListener(name, follow);
+    return () => events.forEach((name) => removeEventListener(name, follow));
+  }, []);
+}
 
 function useSize(element: RefObject<HTMLElement | null>): { width: number; height: number } {
   const [size, setSize] = useState({ width: 0, height: 0 });

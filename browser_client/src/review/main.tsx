@@ -1,12 +1,13 @@
 /** Entry point of the review page. With `?run=NAME`, its server is a gateway, and otherwise that of one list. */
 import { render } from 'preact';
 import { GatewayApi, GatewayError } from '../gateway/api';
-import { type NewCorrections, Review, Saved } from '../schemas/generated/review';
+import { Review, Saved } from '../schemas/generated/review';
 import { readSettings } from '../tab/settings';
 import { App, Failure, Header } from './app';
 import { type Server, Session } from './session';
 import { Thumbnails } from './thumbnail';
 import { handedOver, Unsaved } from './unsaved';
+import { baseName } from './wording';
 
 /** Milliseconds between attempts to reach a server that has failed. */
 const RETRY_MS = 3_000;
@@ -17,15 +18,19 @@ const OTHER_LIST =
 const root = document.getElementById('app')!;
 const run = new URLSearchParams(location.search).get('run');
 const path = run === null ? 'labels' : `runs/${encodeURIComponent(run)}/labels`;
-const { gateway, token } = readSettings({
-  href: location.href,
-  session: sessionStorage,
-  shared: localStorage,
-  isolated: false,
-  processors: 1,
-  random: Math.random,
-});
-const api = new GatewayApi(gateway, token);
+
+/** The server of one list has a new token after each start. Once a tab has that, the others take it too. */
+function api(): GatewayApi {
+  const { gateway, token } = readSettings({
+    href: location.href,
+    session: run === null ? localStorage : sessionStorage,
+    shared: localStorage,
+    isolated: false,
+    processors: 1,
+    random: Math.random,
+  });
+  return new GatewayApi(gateway, token);
+}
 
 /** The API's messages name the gateway, which a person who has only reviewed labels has never met. */
 function reworded(error: unknown): never {
@@ -34,14 +39,14 @@ function reworded(error: unknown): never {
 }
 
 const server: Server = {
-  load: () => api.compute(path, Review).catch(reworded),
-  save: (corrections) => api.post(path, { corrections } satisfies NewCorrections, Saved).catch(reworded),
+  load: () => api().compute(path, Review).catch(reworded),
+  save: (corrections) => api().post(path, corrections, Saved).catch(reworded),
 };
 
 async function start(): Promise<void> {
   const review = await server.load();
   const photos = new Set(review.photos.map(({ id }) => id));
-  const unsaved = new Unsaved(localStorage, review.file, photos);
+  const unsaved = new Unsaved(localStorage, baseName(review.file), photos);
   const handed = run === null ? handedOver(location.hash) : [];
   const known = handed.filter(({ photo }) => photos.has(photo));
   if (handed.length > 0 && known.length === 0) throw new Error(OTHER_LIST);
@@ -49,14 +54,14 @@ async function start(): Promise<void> {
   // A copied link must not contain the token.
   history.replaceState(null, '', location.pathname + location.search);
 
-  const thumbnails = new Thumbnails((photo, isLarge) => api.file(`${path}/${photo}${isLarge ? '?large' : ''}`));
+  const thumbnails = new Thumbnails((photo, isLarge) => api().file(`${path}/${photo}${isLarge ? '?large' : ''}`));
   const draw = (): void => render(<App session={session} thumbnails={thumbnails} />, root);
   const session: Session = new Session(server, review, unsaved, draw);
   draw();
   void session.save();
   addEventListener('focus', () => void session.refresh());
   setInterval(() => {
-    if (session.failure !== null) void (unsaved.size > 0 ? session.save() : session.refresh());
+    if (session.failure !== null) void session.retry();
   }, RETRY_MS);
 }
 

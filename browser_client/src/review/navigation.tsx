@@ -3,32 +3,33 @@ import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { counted } from '../dashboard/format';
 import type { Session } from './session';
-import type { View } from './views';
+import { namedClasses, type View } from './views';
 import { titleOf } from './wording';
 
 interface Offer {
   readonly view: View;
   readonly count: number;
+  readonly isUnconfirmed?: boolean;
 }
 
 const keyOf = (view: View): string => (view.kind === 'class' ? `class ${view.name}` : view.kind);
 
-/** Most classes that are listed without a photo. Of ImageNet's thousand, a folder has only a few. */
-const MOST_EMPTY_CLASSES = 50;
-
-function offersOf({ counts, review, view }: Session): { general: Offer[]; classes: Offer[] } {
+function offersOf({ counts, review, view, unconfirmed }: Session): { general: Offer[]; classes: Offer[] } {
   const general: Offer[] = [
     { view: { kind: 'unchecked' }, count: counts.open },
     { view: { kind: 'all' }, count: review.photos.length },
     { view: { kind: 'unlabelled' }, count: counts.byLabel.get(null) ?? 0 },
     { view: { kind: 'checked' }, count: counts.corrected + counts.confirmed },
   ];
-  const all = review.classes.map((name): Offer => ({
+  const named = new Set(namedClasses(review.classes, counts));
+  if (view.kind === 'class') named.add(view.name);
+  const lacking = new Set(unconfirmed);
+  const offer = (name: string): Offer => ({
     view: { kind: 'class', name },
     count: counts.byLabel.get(name) ?? 0,
-  }));
-  const filled = all.filter((offer) => offer.count > 0 || keyOf(offer.view) === keyOf(view));
-  return { general, classes: all.length - filled.length > MOST_EMPTY_CLASSES ? filled : all };
+    isUnconfirmed: lacking.has(name),
+  });
+  return { general, classes: review.classes.filter((name) => named.has(name)).map(offer) };
 }
 
 /** `onDone` is called when the keyboard should go to the grid. */
@@ -36,12 +37,13 @@ export function Navigation({ session, onDone }: { session: Session; onDone: () =
   // Moving through the grid changes nothing here, and there may be a thousand classes.
   return useMemo(() => {
     const { general, classes } = offersOf(session);
-    const button = ({ view, count }: Offer): JSX.Element => (
+    const button = ({ view, count, isUnconfirmed }: Offer): JSX.Element => (
       <button
         type="button"
         key={keyOf(view)}
         aria-current={keyOf(view) === keyOf(session.view)}
-        title={titleOf(view)}
+        title={isUnconfirmed ? `${titleOf(view)}: no label of yours has confirmed this class` : titleOf(view)}
+        data-unconfirmed={isUnconfirmed}
         onClick={() => {
           session.open(view);
           onDone();
@@ -50,8 +52,11 @@ export function Navigation({ session, onDone }: { session: Session; onDone: () =
         <bdi>{titleOf(view)}</bdi> <small>{counted(count)}</small>
       </button>
     );
-    const option = ({ view, count }: Offer): JSX.Element => (
-      <option key={keyOf(view)} value={keyOf(view)}>{`${titleOf(view)} (${counted(count)})`}</option>
+    const option = ({ view, count, isUnconfirmed }: Offer): JSX.Element => (
+      <option
+        key={keyOf(view)}
+        value={keyOf(view)}
+      >{`${titleOf(view)} (${counted(count)})${isUnconfirmed ? ', unconfirmed' : ''}`}</option>
     );
     const open = (key: string): void =>
       session.open([...general, ...classes].find(({ view }) => keyOf(view) === key)!.view);

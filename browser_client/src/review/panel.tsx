@@ -1,37 +1,54 @@
 /** The chosen photo, and the classes that one click or key gives it. */
 import type { JSX, RefObject } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { counted } from '../dashboard/format';
 import type { ListedPhoto } from '../schemas/generated/review';
 import { KEYED_CHOICES } from './choices';
+import { ClassButtons, MOST_BUTTONS } from './class_buttons';
+import { isRepeated } from './keys';
 import type { Session } from './session';
 import { Thumbnail } from './thumbnail';
 import { labelOf, NO_LABEL } from './views';
 import { originOf, stateOf } from './wording';
 
-/** Most classes that get a button. The search finds the others. */
-const MOST_BUTTONS = 50;
-
-interface PanelProps {
+interface PhotoProps {
   session: Session;
   photo: ListedPhoto;
-  search: RefObject<HTMLInputElement | null>;
+}
+
+interface PanelProps extends PhotoProps {
+  field: RefObject<HTMLInputElement | null>;
   onEnlarge: () => void;
   /** Called when the keyboard should return to the grid. */
   onDone: () => void;
 }
 
-export function Panel({ session, photo, search, onEnlarge, onDone }: PanelProps): JSX.Element {
-  const { corrections, choices, review } = session;
-  const [query, setQuery] = useState('');
-  const list = useRef<HTMLDivElement>(null);
-  useLayoutEffect(() => list.current!.scrollTo(0, 0), [photo, query]);
-  const label = labelOf(photo, corrections);
-  const isSearching = query.trim() !== '';
-  const offered = isSearching ? choices.matching(query) : choices.for(photo, review.photos, corrections);
+/** What the person has typed, and the place of the match that Enter gives. */
+const NO_SEARCH = { query: '', marked: 0 };
+
+export function Panel({ session, photo, field, onEnlarge, onDone }: PanelProps): JSX.Element {
+  const { choices, review } = session;
+  const [search, drawSearch] = useState(NO_SEARCH);
+  // Keys may come faster than drawings.
+  const latest = useRef(search);
+  const setSearch = (next: typeof search): void => drawSearch((latest.current = next));
+  useLayoutEffect(() => {
+    // In the grid, Enter confirms. So a search ends when the keyboard goes there.
+    const end = ({ target }: Event): void => {
+      if ((target as Element).closest('.panel') === null) setSearch(NO_SEARCH);
+    };
+    document.addEventListener('focusin', end);
+    document.addEventListener('pointerdown', end);
+    return () => {
+      document.removeEventListener('focusin', end);
+      document.removeEventListener('pointerdown', end);
+    };
+  }, []);
+  const isSearching = search.query.trim() !== '';
+  const offered = isSearching ? choices.matching(search.query) : choices.for(photo, review.photos, session);
 
   const leave = (): void => {
-    setQuery('');
+    setSearch(NO_SEARCH);
+    field.current!.value = '';
     onDone();
   };
   const give = (name: string): void => {
@@ -39,61 +56,73 @@ export function Panel({ session, photo, search, onEnlarge, onDone }: PanelProps)
     leave();
   };
   const onSearchKey = (event: KeyboardEvent): void => {
-    // The field may be ahead of the last drawing if the person types fast.
-    const typed = search.current!.value;
-    const [best] = typed.trim() === '' ? [] : choices.matching(typed);
+    if (event.isComposing) return;
+    const { query, marked } = latest.current;
+    const matches = choices.matching(query).slice(0, MOST_BUTTONS);
+    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (step !== undefined && matches.length > 0) {
+      event.preventDefault();
+      setSearch({ query, marked: (marked + step + matches.length) % matches.length });
+    }
     if (event.key === 'Escape') leave();
-    if (event.key === 'Enter' && !event.isComposing && best !== undefined) give(best);
-  };
-  const keyOf = (index: number): string | null => {
-    if (isSearching) return index === 0 ? 'Enter' : null;
-    return index < KEYED_CHOICES ? String(index + 1) : null;
+    if (event.key !== 'Enter' || event.repeat) return;
+    if (query.trim() === '') {
+      session.confirm();
+      leave();
+    } else if (matches[marked] !== undefined) give(matches[marked]);
   };
   return (
     <section class="panel" aria-label="Chosen photo">
       <button type="button" class="enlarge" aria-label="Enlarge the photo" onClick={onEnlarge}>
         <Thumbnail photo={photo.id} />
       </button>
-      <div class="about" data-state={stateOf(photo, corrections)}>
-        <h2>
-          <bdi class="label">{label ?? NO_LABEL}</bdi>
-        </h2>
-        <small>{originOf(photo, corrections)}</small>
-        <bdi class="file" title={photo.file}>
-          {photo.file}
-        </bdi>
-      </div>
+      <About session={session} photo={photo} />
       <div class="verdict">
-        <Verdict session={session} photo={photo} onDone={onDone} />
+        <Verdict session={session} photo={photo} hasKeys={!isSearching} onDone={leave} />
         <input
-          ref={search}
+          ref={field}
           type="search"
           class={review.classes.length > KEYED_CHOICES ? '' : 'wide'}
           aria-label="Find a class"
           placeholder="Find a class"
           autocomplete="off"
-          value={query}
-          onInput={(event) => setQuery(event.currentTarget.value)}
+          value={search.query}
+          onInput={(event) => setSearch({ query: event.currentTarget.value, marked: 0 })}
           onKeyDown={onSearchKey}
         />
       </div>
-      <div class="choices" ref={list} role="group" aria-label="Give it this class">
-        {offered.slice(0, MOST_BUTTONS).map((name, index) => (
-          <button type="button" class="quiet" key={name} aria-pressed={name === label} onClick={() => give(name)}>
-            <bdi>{name}</bdi>
-            {keyOf(index) !== null && <kbd>{keyOf(index)}</kbd>}
-          </button>
-        ))}
-        {offered.length === 0 && <small>No class has this text in its name.</small>}
-        {offered.length > MOST_BUTTONS && <small>Type to find {counted(offered.length - MOST_BUTTONS)} more.</small>}
-      </div>
+      <ClassButtons
+        {...{ session, photo }}
+        classes={offered}
+        marked={isSearching ? search.marked : null}
+        onGive={give}
+      />
     </section>
   );
 }
 
-function Verdict({ session, photo, onDone }: Pick<PanelProps, 'session' | 'photo' | 'onDone'>): JSX.Element {
+export const About = ({ session, photo }: PhotoProps): JSX.Element => (
+  <div class="about" data-state={stateOf(photo, session)}>
+    <h2>
+      <bdi class="label">{labelOf(photo, session) ?? NO_LABEL}</bdi>
+    </h2>
+    <small title={originOf(photo, session)}>{originOf(photo, session)}</small>
+    <bdi class="file" title={photo.file}>
+      {photo.file}
+    </bdi>
+  </div>
+);
+
+function Verdict({
+  session,
+  photo,
+  hasKeys,
+  onDone,
+}: PhotoProps & { hasKeys: boolean; onDone: () => void }): JSX.Element {
   const isChecked = session.corrections.has(photo.id);
-  const act = (): void => {
+  const label = labelOf(photo, session);
+  const act = (click: MouseEvent): void => {
+    if (isRepeated(click)) return onDone();
     if (isChecked) session.takeBack();
     else session.confirm();
     onDone();
@@ -101,36 +130,13 @@ function Verdict({ session, photo, onDone }: Pick<PanelProps, 'session' | 'photo
   if (isChecked) {
     return (
       <button type="button" class="quiet" onClick={act}>
-        Take back <kbd>Del</kbd>
+        Take back {hasKeys && <kbd>Del</kbd>}
       </button>
     );
   }
   return (
-    <button type="button" id="confirm" disabled={(photo.label ?? photo.guess) === null} onClick={act}>
-      {photo.label === null ? 'Accept' : 'Confirm'} <kbd>Enter</kbd>
+    <button type="button" id="confirm" disabled={(label ?? photo.guess) === null} onClick={act}>
+      {label === null ? 'Accept' : 'Confirm'} {hasKeys && <kbd>Enter</kbd>}
     </button>
-  );
-}
-
-/** The chosen photo as large as the screen allows. */
-export function Enlarged({ photo, onClose }: { photo: ListedPhoto; onClose: () => void }): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null);
-  useLayoutEffect(() => dialog.current!.showModal(), []);
-  return (
-    <dialog
-      class="enlarged"
-      ref={dialog}
-      aria-label={photo.file}
-      onClose={onClose}
-      onClick={() => dialog.current!.close()}
-    >
-      <Thumbnail photo={photo.id} isLarge />
-      <div class="tools">
-        <bdi>{photo.file}</bdi>
-        <button type="button" class="quiet">
-          Close
-        </button>
-      </div>
-    </dialog>
   );
 }

@@ -13,7 +13,8 @@ export function ServerLost({ session, onLeave }: { session: Session; onLeave: ()
     event.preventDefault();
     if (target === null) return;
     onLeave();
-    location.assign(target);
+    // On the same port, the new page finds the corrections in the storage.
+    location.assign(new URL(target).origin === location.origin ? address.trim() : target);
   };
   const state =
     unsaved.size === 0
@@ -23,7 +24,7 @@ export function ServerLost({ session, onLeave }: { session: Session; onLeave: ()
     <form class="banner" data-kind="problem" id="lost" onSubmit={submit}>
       <p role="alert">
         <b>{asSentence(session.failure ?? '')}</b> {state} If the server has ended, run <code>{review.command}</code>,
-        and paste its address here.
+        and open its address in this browser, or paste it here.
       </p>
       <span class="tools">
         <input

@@ -1,29 +1,48 @@
 /** The state of the page: the corrections, the open view with its chosen photo, the steps to undo, and saving. */
-import { type ListedPhoto, MAX_CORRECTIONS, type NewCorrection, type Review } from '../schemas/generated/review';
+import {
+  type Advice,
+  type ListedPhoto,
+  MAX_CORRECTIONS,
+  type NewCorrection,
+  type NewCorrections,
+  type Review,
+  type Saved,
+} from '../schemas/generated/review';
 import { Choices } from './choices';
 import type { Unsaved } from './unsaved';
-import { confirms, countsOf, firstView, labelOf, type Section, sectionsOf, type View } from './views';
+import {
+  countsOf,
+  firstView,
+  guessOf,
+  labelOf,
+  type Labels,
+  namedClasses,
+  reordered,
+  type Section,
+  sectionsOf,
+  type View,
+} from './views';
 
 export interface Server {
   load(): Promise<Review>;
-  save(corrections: readonly NewCorrection[]): Promise<{ readonly problem: string }>;
+  save(corrections: NewCorrections): Promise<Saved>;
 }
 
 interface Step {
   readonly photo: ListedPhoto;
   /** The photo's correction before the step. */
   readonly before: string | null;
+  /** Whether another tab or a spreadsheet has labelled the photo since. */
+  isOvertaken: boolean;
 }
 
-/** What a later run replaces. It can have the same name and as many photos as the earlier one. */
-const contentOf = ({ run, classes, photos }: Review): string =>
-  JSON.stringify([run, classes, photos.map(({ id, file, label }) => [id, file, label])]);
-
-export class Session {
+export class Session implements Labels {
   review: Review;
+  advice: Advice;
   choices: Choices;
   corrections = new Map<string, string>();
-  counts = countsOf([], this.corrections);
+  carried = new Map<string, string | null>();
+  counts = countsOf([], this);
   view: View;
   sections: readonly Section[] = [];
   /** The photos of all sections, and the position of the chosen one among them. */
@@ -35,7 +54,15 @@ export class Session {
   problem: string;
   /** Why the last attempt to save failed, or null if it succeeded. */
   failure: string | null = null;
+  /** Returns the position of the photo under the pointer. */
+  pointedAt: () => number | null = () => null;
   #steps: Step[] = [];
+  /** The number of each photo's newest correction on the server, as far as this page knows. */
+  #numbers = new Map<string, number>();
+  /** The chosen photo, while it shows its guess from before the advice. Enter must give what the person has read. */
+  #held: ListedPhoto | null = null;
+  /** False while the chosen photo waits for its guess, because its correction is gone. */
+  #mayHold = true;
   #isSaving = false;
   /** Counts changes and saves, so that a list that was requested before one of them is not shown. */
   #revision = 0;
@@ -47,9 +74,11 @@ export class Session {
     private readonly onChange: () => void,
   ) {
     this.review = review;
+    this.advice = review.advice;
     this.problem = review.problem;
     this.choices = new Choices(review.classes);
     this.#readCorrections(review);
+    this.#readGuesses();
     this.view = firstView(review.photos, this.corrections);
     this.#arrange();
   }
@@ -62,14 +91,22 @@ export class Session {
     return this.#steps.length > 0;
   }
 
+  /** The classes that the person has given to no photo. */
+  get unconfirmed(): readonly string[] {
+    const named = new Set(namedClasses(this.review.classes, this.counts));
+    return this.advice.unconfirmed.map((index) => this.review.classes[index]!).filter((name) => named.has(name));
+  }
+
   open(view: View): void {
     this.view = view;
+    this.#release();
     this.#arrange();
     this.onChange();
   }
 
   choose(position: number): void {
     this.position = Math.max(0, Math.min(position, this.shown.length - 1));
+    if (this.chosen !== this.#held) this.#release();
     this.onChange();
   }
 
@@ -77,14 +114,16 @@ export class Session {
   correct(label: string): void {
     const photo = this.chosen;
     if (photo === null) return;
+    const isKept = label === (guessOf(photo, this) ?? photo.guess);
     if (label !== this.corrections.get(photo.id)) this.#step(photo, label);
-    this.said = `${photo.file}: ${confirms(photo, label) ? 'confirmed as' : 'corrected to'} ${label}`;
+    this.said = `${photo.file}: ${isKept ? 'confirmed as' : 'corrected to'} ${label}`;
     this.choose(this.position + 1);
+    void this.save();
   }
 
   /** Confirm the chosen photo's label, or the labeller's guess if it has none. */
   confirm(): void {
-    const label = this.chosen && (labelOf(this.chosen, this.corrections) ?? this.chosen.guess);
+    const label = this.chosen && (labelOf(this.chosen, this) ?? this.chosen.guess);
     if (label !== null) this.correct(label);
   }
 
@@ -94,38 +133,60 @@ export class Session {
     if (photo === null || !this.corrections.has(photo.id)) return;
     this.#step(photo, null);
     this.said = `${photo.file}: your label was taken back`;
+    this.#mayHold = false;
     this.onChange();
+    void this.save();
   }
 
   /** Undo the last step, and choose its photo. */
   undo(): void {
     const step = this.#steps.pop();
     if (step === undefined) return;
-    const { photo, before } = step;
-    this.#set(photo.id, before);
-    this.said = `${photo.file}: back to ${before ?? photo.label ?? 'no label'}`;
+    const { photo, before, isOvertaken } = step;
+    if (isOvertaken) {
+      this.#sayKept(photo.file);
+    } else {
+      this.#set({ photo: photo.id, label: before, replaces: this.#numbers.get(photo.id) ?? 0 });
+      this.said = `${photo.file}: ${before === null ? 'your label was taken back' : `back to ${before}`}`;
+    }
     const positionOf = (): number => this.shown.findIndex(({ file }) => file === photo.file);
     if (positionOf() < 0) this.open({ kind: 'all' });
     this.choose(positionOf());
+    this.#mayHold = false;
+    void this.save();
   }
 
   /** Send the unsaved corrections, one request at a time, so that they arrive in their order. */
   async save(): Promise<void> {
     if (this.#isSaving || this.unsaved.size === 0) return;
     this.#isSaving = true;
+    let isOutdated = false;
     try {
       while (this.unsaved.size > 0) {
         const batch = this.unsaved.all.slice(0, MAX_CORRECTIONS);
-        this.problem = (await this.server.save(batch)).problem;
-        this.unsaved.forget(batch);
+        const lookingAt = this.view.kind === 'unchecked' ? this.chosen : null;
+        const saved = await this.server.save({ corrections: batch, looking_at: lookingAt?.id ?? null });
+        batch.forEach((correction, place) => this.#acknowledge(correction, saved.numbers[place] ?? null));
+        this.problem = saved.problem;
         this.failure = null;
         this.#revision += 1;
+        const isSameListing = saved.advice.listing === this.advice.listing;
+        if (isSameListing) this.#follow(saved.advice);
+        isOutdated ||= !isSameListing || saved.numbers.includes(null);
+        this.onChange();
       }
     } catch (error) {
       this.failure = (error as Error).message;
     }
     this.#isSaving = false;
     this.onChange();
+    if (isOutdated) await this.refresh();
+  }
+
+  /** Try again to reach a server that has failed. */
+  async retry(): Promise<void> {
+    this.unsaved.forgetSavedElsewhere();
+    await (this.unsaved.size > 0 ? this.save() : this.refresh());
   }
 
   /** Show what another tab, a spreadsheet or a later run has changed. */
@@ -141,43 +202,103 @@ export class Session {
     if (revision !== this.#revision) return;
     if (this.unsaved.size === 0) this.failure = null;
     this.problem = review.problem;
-    const hasOtherPhotos = contentOf(review) !== contentOf(this.review);
+    const relabelled = review.photos.filter(({ id, correction_number }) => correction_number !== this.#numbers.get(id));
+    // The response to a save may still be on its way.
+    const ofOthers = new Set(relabelled.map(({ id }) => id).filter((id) => this.unsaved.of(id) === undefined));
+    for (const step of this.#steps) step.isOvertaken ||= ofOthers.has(step.photo.id);
     this.#readCorrections(review);
-    if (hasOtherPhotos) {
-      // Undo must not change a photo that the person can no longer see.
-      const listed = new Set(review.photos.map(({ id }) => id));
-      this.#steps = this.#steps.filter(({ photo }) => listed.has(photo.id));
-      this.review = review;
-      this.choices = new Choices(review.classes);
-      this.view = firstView(review.photos, this.corrections);
-      this.#arrange();
-    }
+    if (review.advice.listing !== this.advice.listing) this.#replace(review);
+    else if (ofOthers.size > 0) this.#follow(review.advice);
     this.onChange();
   }
 
+  /** Show the photos of a later run. */
+  #replace(review: Review): void {
+    // Undo must not change a photo that the person can no longer see.
+    const listed = new Set(review.photos.map(({ id }) => id));
+    this.#steps = this.#steps.filter(({ photo }) => listed.has(photo.id));
+    this.review = review;
+    this.advice = review.advice;
+    this.choices = new Choices(review.classes);
+    this.view = firstView(review.photos, this.corrections);
+    this.#held = null;
+    this.#readGuesses();
+    this.#arrange();
+  }
+
+  /** Show new guesses, and order the unchecked photos that are still ahead. */
+  #follow(advice: Advice): void {
+    this.advice = advice;
+    this.#held = this.#mayHold ? this.chosen : null;
+    if (this.unsaved.size === 0) this.#mayHold = true;
+    this.#readGuesses();
+    if (this.view.kind !== 'unchecked') return;
+    const pointedAt = this.pointedAt();
+    const stays = ({ id }: ListedPhoto, position: number): boolean =>
+      position <= this.position || position === pointedAt || this.corrections.has(id);
+    this.shown = reordered(this.shown, this.#ordered(), stays);
+    this.sections = [{ title: null, photos: this.shown }];
+  }
+
+  #release(): void {
+    this.#mayHold = true;
+    if (this.#held === null) return;
+    this.#held = null;
+    this.#readGuesses();
+  }
+
+  #readGuesses(): void {
+    const { photos, classes } = this.review;
+    const carried = new Map<string, string | null>();
+    photos.forEach((photo, index) => {
+      const advised = this.advice.guesses[index] ?? null;
+      let guess = advised === null ? null : classes[advised]!;
+      if (photo.id === this.#held?.id) guess = guessOf(photo, this);
+      if (guess !== photo.label) carried.set(photo.id, guess);
+    });
+    this.carried = carried;
+    this.counts = countsOf(photos, this);
+  }
+
   #readCorrections({ photos }: Review): void {
+    this.#numbers = new Map(photos.map(({ id, correction_number }) => [id, correction_number]));
     const stored = photos.map(({ id, correction }) => ({ photo: id, label: correction }));
     for (const { photo, label } of [...stored, ...this.unsaved.all]) this.#show(photo, label);
-    this.counts = countsOf(photos, this.corrections);
+  }
+
+  /** `number` is null if the server has refused to undo a step, because the photo has a later label. */
+  #acknowledge(sent: NewCorrection, number: number | null): void {
+    this.unsaved.forget(sent);
+    if (number === null) return this.#sayKept(this.review.photos.find(({ id }) => id === sent.photo)?.file ?? '');
+    this.#numbers.set(sent.photo, number);
+    const waiting = this.unsaved.of(sent.photo);
+    if (waiting !== undefined && waiting.replaces !== null) this.unsaved.add({ ...waiting, replaces: number });
+  }
+
+  #sayKept(file: string): void {
+    this.said = `${file}: not undone, because it has a later label from another tab or from the CSV file`;
+  }
+
+  #ordered(): ListedPhoto[] {
+    return this.advice.order.map((index) => this.review.photos[index]!);
   }
 
   #arrange(): void {
-    this.sections = sectionsOf(this.view, this.review.photos, this.review.classes, this.corrections);
+    this.sections = sectionsOf(this.view, this.#ordered(), this.review.classes, this);
     this.shown = this.sections.flatMap(({ photos }) => photos);
     this.position = 0;
   }
 
   #step(photo: ListedPhoto, label: string | null): void {
-    this.#steps.push({ photo, before: this.corrections.get(photo.id) ?? null });
-    this.#set(photo.id, label);
+    this.#steps.push({ photo, before: this.corrections.get(photo.id) ?? null, isOvertaken: false });
+    this.#set({ photo: photo.id, label, replaces: null });
   }
 
-  #set(photo: string, label: string | null): void {
+  #set(correction: NewCorrection): void {
     this.#revision += 1;
-    this.#show(photo, label);
-    this.counts = countsOf(this.review.photos, this.corrections);
-    this.unsaved.add({ photo, label });
-    void this.save();
+    this.#show(correction.photo, correction.label);
+    this.counts = countsOf(this.review.photos, this);
+    this.unsaved.add(correction);
   }
 
   #show(photo: string, label: string | null): void {

@@ -1,49 +1,69 @@
 /** Keeps corrections until the server has them, also across a reload. */
-import { list, optional, parseJson, record, text } from '../schemas/checks';
+import { integer, list, optional, parseJson, record, text } from '../schemas/checks';
 import type { NewCorrection } from '../schemas/generated/review';
 
 type Kept = Pick<Storage, 'getItem' | 'setItem' | 'removeItem'>;
-const HandedOver = list(record({ photo: text(), label: optional(text()) }));
+const HandedOver = list(record({ photo: text(), label: optional(text()), replaces: optional(integer(0)) }));
 const LOOPBACK = ['127.0.0.1', 'localhost'];
 
 export class Unsaved {
-  readonly #labels = new Map<string, string | null>();
+  readonly #corrections = new Map<string, NewCorrection>();
+  /** The photos whose corrections did not fit into the storage. */
+  readonly #onlyHere = new Set<string>();
 
-  /** Each photo has its own key in the storage, so that two tabs do not overwrite each other's corrections. */
+  /** Each photo has its own keys in the storage, so that two tabs do not overwrite each other's corrections. */
   constructor(
     private readonly storage: Kept,
     private readonly file: string,
     photos: Iterable<string>,
   ) {
     for (const photo of photos) {
-      const kept = storage.getItem(this.#key(photo));
-      if (kept !== null) this.#labels.set(photo, kept === '' ? null : kept);
+      const label = storage.getItem(this.#key(photo));
+      if (label === null) continue;
+      const replaces = storage.getItem(`${this.#key(photo)}/replaces`);
+      this.#corrections.set(photo, { photo, label: label || null, replaces: replaces ? Number(replaces) : null });
     }
   }
 
   get all(): NewCorrection[] {
-    return [...this.#labels].map(([photo, label]) => ({ photo, label }));
+    return [...this.#corrections.values()];
   }
 
   get size(): number {
-    return this.#labels.size;
+    return this.#corrections.size;
   }
 
-  add({ photo, label }: NewCorrection): void {
-    this.#labels.set(photo, label);
+  of(photo: string): NewCorrection | undefined {
+    return this.#corrections.get(photo);
+  }
+
+  add(correction: NewCorrection): void {
+    const { photo, label, replaces } = correction;
+    this.#corrections.set(photo, correction);
     try {
+      this.storage.setItem(`${this.#key(photo)}/replaces`, String(replaces ?? ''));
       this.storage.setItem(this.#key(photo), label ?? '');
     } catch {
       // The storage is full. The page still has the correction, and asks before it is closed.
+      this.#onlyHere.add(photo);
     }
   }
 
-  /** Forget corrections that are safe elsewhere, unless the person has changed them meanwhile. */
-  forget(saved: readonly NewCorrection[]): void {
-    for (const { photo, label } of saved) {
-      if (this.#labels.get(photo) !== label) continue;
-      this.#labels.delete(photo);
-      this.storage.removeItem(this.#key(photo));
+  /** Forget a correction that is safe elsewhere, unless the person has changed it meanwhile. */
+  forget(saved: NewCorrection): void {
+    if (this.#corrections.get(saved.photo) !== saved) return;
+    this.#corrections.delete(saved.photo);
+    // Another tab may have a later correction of this photo.
+    if (this.storage.getItem(this.#key(saved.photo)) !== (saved.label ?? '')) return;
+    this.storage.removeItem(this.#key(saved.photo));
+    this.storage.removeItem(`${this.#key(saved.photo)}/replaces`);
+  }
+
+  /** Forget what another tab has found in the storage and saved. Sending it again could replace a later label. */
+  forgetSavedElsewhere(): void {
+    for (const photo of this.#corrections.keys()) {
+      const isGone = this.storage.getItem(this.#key(photo)) === null;
+      if (isGone && !this.#onlyHere.has(photo)) this.#corrections.delete(photo);
     }
   }
 
@@ -54,7 +74,7 @@ export class Unsaved {
 
 /**
  * Return the address of a new review server with these corrections in its fragment, or null if it is no such address.
- * That server has another port, so its page cannot read this one's storage.
+ * If that server has another port, its page cannot read this one's storage.
  */
 export function withCorrections(address: string, corrections: readonly NewCorrection[]): string | null {
   if (!URL.canParse(address.trim())) return null;

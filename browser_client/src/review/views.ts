@@ -4,6 +4,12 @@ import type { ListedPhoto } from '../schemas/generated/review';
 /** The class that the person has given each checked photo, by its id. */
 export type Corrections = ReadonlyMap<string, string>;
 
+export interface Labels {
+  readonly corrections: Corrections;
+  /** The classes that the person's labels have carried over, by photo, where they differ from the labeller's. */
+  readonly carried: ReadonlyMap<string, string | null>;
+}
+
 export type View =
   { readonly kind: 'unchecked' | 'all' | 'unlabelled' | 'checked' } | { readonly kind: 'class'; readonly name: string };
 
@@ -13,10 +19,17 @@ export interface Section {
   readonly photos: readonly ListedPhoto[];
 }
 
+/** Most classes that are named although no photo has them. Of ImageNet's thousand, a folder has only a few. */
+const MOST_EMPTY_CLASSES = 50;
+
 export const NO_LABEL = 'No label';
 
-export const labelOf = (photo: ListedPhoto, corrections: Corrections): string | null =>
-  corrections.get(photo.id) ?? photo.label;
+/** Return the photo's class without its correction. */
+export const guessOf = (photo: ListedPhoto, { carried }: Labels): string | null =>
+  carried.has(photo.id) ? carried.get(photo.id)! : photo.label;
+
+export const labelOf = (photo: ListedPhoto, labels: Labels): string | null =>
+  labels.corrections.get(photo.id) ?? guessOf(photo, labels);
 
 /** Return whether a person has given the photo's label, on this page or through its folder. */
 export const isByPerson = (photo: ListedPhoto, corrections: Corrections): boolean =>
@@ -25,21 +38,21 @@ export const isByPerson = (photo: ListedPhoto, corrections: Corrections): boolea
 /** Return whether a person who gives a photo this class agrees with its label, or else with the labeller's guess. */
 export const confirms = (photo: ListedPhoto, label: string): boolean => label === (photo.label ?? photo.guess);
 
-/** Without probabilities, the photos cannot be ordered by doubt. */
-export const hasDoubts = (photos: readonly ListedPhoto[], corrections: Corrections): boolean =>
-  photos.some((photo) => photo.doubt !== null && !isByPerson(photo, corrections));
+/** Without probabilities, the order says little. */
+export const hasOrder = (photos: readonly ListedPhoto[], corrections: Corrections): boolean =>
+  photos.some((photo) => photo.probability !== null && !isByPerson(photo, corrections));
 
 export const firstView = (photos: readonly ListedPhoto[], corrections: Corrections): View => ({
-  kind: hasDoubts(photos, corrections) ? 'unchecked' : 'all',
+  kind: hasOrder(photos, corrections) ? 'unchecked' : 'all',
 });
 
 export function sectionsOf(
   view: View,
-  photos: readonly ListedPhoto[],
+  ordered: readonly ListedPhoto[],
   classes: readonly string[],
-  corrections: Corrections,
+  labels: Labels,
 ): readonly Section[] {
-  const ordered = doubtfulFirst(photos, corrections);
+  const { corrections } = labels;
   const only = (isShown: (photo: ListedPhoto) => boolean): Section[] => [
     { title: null, photos: ordered.filter(isShown) },
   ];
@@ -49,25 +62,27 @@ export function sectionsOf(
     case 'checked':
       return only((photo) => corrections.has(photo.id));
     case 'unlabelled':
-      return only((photo) => labelOf(photo, corrections) === null);
+      return only((photo) => labelOf(photo, labels) === null);
     case 'class':
-      return only((photo) => labelOf(photo, corrections) === view.name);
+      return only((photo) => labelOf(photo, labels) === view.name);
     case 'all': {
       const byLabel = new Map<string | null, ListedPhoto[]>([null, ...classes].map((name) => [name, []]));
-      for (const photo of ordered) byLabel.get(labelOf(photo, corrections))?.push(photo);
+      for (const photo of ordered) byLabel.get(labelOf(photo, labels))?.push(photo);
       const filled = [...byLabel].filter(([, members]) => members.length > 0);
       return filled.map(([name, members]) => ({ title: name ?? NO_LABEL, photos: members }));
     }
   }
 }
 
-function doubtfulFirst(photos: readonly ListedPhoto[], corrections: Corrections): ListedPhoto[] {
-  const doubtOf = (photo: ListedPhoto): number => {
-    if (isByPerson(photo, corrections)) return -1;
-    return photo.doubt ?? (photo.label === null ? 1 : 0);
-  };
-  const rated = photos.map((photo) => ({ photo, doubt: doubtOf(photo) }));
-  return rated.sort((first, second) => second.doubt - first.doubt).map(({ photo }) => photo);
+/** Return the shown photos in a new order. Those for which `stays` holds keep their positions. */
+export function reordered(
+  shown: readonly ListedPhoto[],
+  ordered: readonly ListedPhoto[],
+  stays: (photo: ListedPhoto, position: number) => boolean,
+): ListedPhoto[] {
+  const free = new Set(shown.filter((photo, position) => !stays(photo, position)));
+  const arriving = ordered.filter((photo) => free.has(photo)).values();
+  return shown.map((photo) => (free.has(photo) ? arriving.next().value! : photo));
 }
 
 export interface Counts {
@@ -79,15 +94,22 @@ export interface Counts {
   readonly open: number;
 }
 
-export function countsOf(photos: readonly ListedPhoto[], corrections: Corrections): Counts {
+export function countsOf(photos: readonly ListedPhoto[], labels: Labels): Counts {
+  const { corrections } = labels;
   const byLabel = new Map<string | null, number>();
   const counts = { byLabel, corrected: 0, confirmed: 0, open: 0 };
   for (const photo of photos) {
-    const label = labelOf(photo, corrections);
+    const label = labelOf(photo, labels);
     byLabel.set(label, (byLabel.get(label) ?? 0) + 1);
     const given = corrections.get(photo.id);
     if (given !== undefined) counts[confirms(photo, given) ? 'confirmed' : 'corrected'] += 1;
     if (!isByPerson(photo, corrections)) counts.open += 1;
   }
   return counts;
+}
+
+/** Return the classes that are worth naming. */
+export function namedClasses(classes: readonly string[], { byLabel }: Counts): readonly string[] {
+  const filled = classes.filter((name) => byLabel.has(name));
+  return classes.length - filled.length > MOST_EMPTY_CLASSES ? filled : classes;
 }

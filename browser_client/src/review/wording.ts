@@ -1,28 +1,31 @@
 /** Words what is known about a photo. */
 import { percent } from '../dashboard/format';
 import type { ListedPhoto } from '../schemas/generated/review';
-import { confirms, type Corrections, type View } from './views';
+import { confirms, guessOf, type Labels, type View } from './views';
 
-export type PhotoState = 'corrected' | 'confirmed' | 'folder' | 'unlabelled' | 'labeller';
+export type PhotoState = 'corrected' | 'confirmed' | 'folder' | 'carried' | 'unlabelled' | 'labeller';
 
-export function stateOf(photo: ListedPhoto, corrections: Corrections): PhotoState {
-  const correction = corrections.get(photo.id);
+export function stateOf(photo: ListedPhoto, labels: Labels): PhotoState {
+  const correction = labels.corrections.get(photo.id);
   if (correction !== undefined) return confirms(photo, correction) ? 'confirmed' : 'corrected';
   if (photo.is_from_folder) return 'folder';
-  return photo.label === null ? 'unlabelled' : 'labeller';
+  if (guessOf(photo, labels) === null) return 'unlabelled';
+  return labels.carried.has(photo.id) ? 'carried' : 'labeller';
 }
 
 /** Say who has given the photo's label. */
-export function originOf(photo: ListedPhoto, corrections: Corrections): string {
+export function originOf(photo: ListedPhoto, labels: Labels): string {
   const probability = photo.probability === null ? '' : ` (${percent(photo.probability)})`;
-  switch (stateOf(photo, corrections)) {
+  switch (stateOf(photo, labels)) {
     case 'corrected':
-      return photo.label === null ? 'Labelled by you' : `Corrected by you from ${photo.label}`;
+      return photo.label === null ? 'Labelled by you' : `By you. The labeller said ${photo.label}`;
     case 'confirmed':
       return 'Confirmed by you';
     case 'folder':
       if (photo.guess === null || photo.guess === photo.label) return 'From its folder';
       return `From its folder. The labeller says ${photo.guess}${probability}`;
+    case 'carried':
+      return `From your labels of similar photos`;
     case 'unlabelled':
       return photo.guess === null ? 'The labeller named no class' : `The labeller guesses ${photo.guess}${probability}`;
     case 'labeller':
@@ -30,7 +33,7 @@ export function originOf(photo: ListedPhoto, corrections: Corrections): string {
   }
 }
 
-export const baseName = (file: string): string => file.slice(file.lastIndexOf('/') + 1);
+export const baseName = (file: string): string => file.replace(/^.*[/\\]/s, '');
 
 const VIEW_TITLES = { unchecked: 'Unchecked', all: 'All by class', unlabelled: 'No label', checked: 'Checked' };
 export const titleOf = (view: View): string => (view.kind === 'class' ? view.name : VIEW_TITLES[view.kind]);

@@ -2,28 +2,44 @@ import { expect, test } from 'vitest';
 import { Choices } from '../../src/review/choices';
 import { Session } from '../../src/review/session';
 import { handedOver, Unsaved, withCorrections } from '../../src/review/unsaved';
-import type { ListedPhoto, NewCorrection, Review } from '../../src/schemas/generated/review';
+import type {
+  Advice,
+  ListedPhoto,
+  NewCorrection,
+  NewCorrections,
+  Review,
+  Saved,
+} from '../../src/schemas/generated/review';
 
-const photo = (id: string, label: string | null, doubt: number | null): ListedPhoto => ({
+const CLASSES = ['apple', 'pear'];
+const photo = (id: string, label: string | null, probability: number | null = 0.5): ListedPhoto => ({
   id,
   file: `${id}.jpg`,
   label,
   is_from_folder: false,
   guess: label,
-  probability: null,
-  doubt,
+  probability,
   runners_up: [],
   correction: null,
+  correction_number: 0,
 });
 const reviewOf = (...photos: ListedPhoto[]): Review => ({
   run: 'shop',
   file: 'labels/shop.csv',
   command: '',
-  classes: ['apple', 'pear'],
+  classes: CLASSES,
   photos,
+  advice: {
+    listing: photos.map(({ id }) => id).join(),
+    order: [...photos.keys()],
+    guesses: photos.map(({ label }) => (label === null ? null : CLASSES.indexOf(label))),
+    unconfirmed: [0, 1],
+    last_labels: 0,
+    changed: 0,
+  },
   problem: '',
 });
-const REVIEW = reviewOf(photo('a', 'apple', 0.9), photo('b', 'pear', 0.1));
+const REVIEW = reviewOf(photo('a', 'apple'), photo('b', 'pear'));
 
 /** A session whose server answers only when the test lets it. */
 function opened(review = REVIEW, kept = new Map<string, string>()) {
@@ -32,15 +48,16 @@ function opened(review = REVIEW, kept = new Map<string, string>()) {
     setItem: (key: string, value: string) => void kept.set(key, value),
     removeItem: (key: string) => void kept.delete(key),
   };
-  const saves: { sent: readonly NewCorrection[]; end: (error?: Error) => Promise<unknown> }[] = [];
+  const saves: { sent: readonly NewCorrection[]; end: (outcome?: Error | Partial<Advice>) => Promise<unknown> }[] = [];
   const loads: ((review: Review) => void)[] = [];
   const server = {
     load: () => new Promise<Review>((resolve) => loads.push(resolve)),
-    save: (sent: readonly NewCorrection[]) =>
-      new Promise<{ problem: string }>((resolve, reject) => {
-        const end = (error?: Error) => {
-          if (error) reject(error);
-          else resolve({ problem: '' });
+    save: ({ corrections: sent }: NewCorrections) =>
+      new Promise<Saved>((resolve, reject) => {
+        const numbers = sent.map(() => saves.length + 1);
+        const end = (outcome?: Error | Partial<Advice>) => {
+          if (outcome instanceof Error) reject(outcome);
+          else resolve({ numbers, advice: { ...review.advice, ...outcome }, problem: '' });
           return new Promise((settled) => setImmediate(settled));
         };
         saves.push({ sent, end });
@@ -57,7 +74,7 @@ test('an undo during a save is sent after it', async () => {
   session.undo();
   expect(saves).toHaveLength(1);
   await saves[0]!.end();
-  expect(saves[1]!.sent).toEqual([{ photo: 'a', label: null }]);
+  expect(saves[1]!.sent).toEqual([{ photo: 'a', label: null, replaces: 1 }]);
   await saves[1]!.end();
   expect(kept.size).toBe(0);
 });
@@ -70,7 +87,40 @@ test('a correction that could not be saved survives a reload', async () => {
   const reloaded = opened(REVIEW, kept);
   expect(reloaded.session.corrections.get('a')).toBe('pear');
   void reloaded.session.save();
-  expect(reloaded.saves[0]!.sent).toEqual([{ photo: 'a', label: 'pear' }]);
+  expect(reloaded.saves[0]!.sent).toEqual([{ photo: 'a', label: 'pear', replaces: null }]);
+});
+
+test('a tab does not send again what a later tab has saved for it', async () => {
+  const { session, saves, kept } = opened();
+  session.correct('pear');
+  await saves[0]!.end(new Error('gone'));
+  const later = opened(REVIEW, kept);
+  void later.session.save();
+  await later.saves[0]!.end();
+  void session.retry();
+  expect([saves.length, session.unsaved.size]).toEqual([1, 0]);
+});
+
+test('a new order moves neither the chosen photo nor that under the pointer, and the chosen one keeps its guess', async () => {
+  const { session, saves } = opened(reviewOf(...[...'abcdef'].map((id) => photo(id, 'apple'))));
+  session.pointedAt = () => 3;
+  session.correct('pear');
+  await saves[0]!.end({ order: [5, 4, 3, 2, 1, 0], guesses: [0, 1, 1, 1, 1, 1] });
+  expect(session.shown.map(({ id }) => id).join('')).toBe('abfdec');
+  session.confirm();
+  session.confirm();
+  expect(Object.fromEntries(session.corrections)).toEqual({ a: 'pear', b: 'apple', f: 'pear' });
+});
+
+test('undo leaves a photo that was labelled elsewhere since', async () => {
+  const { session, saves, loads } = opened();
+  session.correct('pear');
+  await saves[0]!.end();
+  const refreshing = session.refresh();
+  loads[0]!(reviewOf({ ...photo('a', 'apple'), correction: 'apple', correction_number: 2 }, photo('b', 'pear')));
+  await refreshing;
+  session.undo();
+  expect([saves.length, session.corrections.get('a')]).toEqual([1, 'apple']);
 });
 
 test('a list that was requested before a correction does not hide it', async () => {
@@ -112,14 +162,18 @@ test('without probabilities, the page begins with the photos that have no label'
 test('among many classes, an earlier correction of the same label gets an early key', () => {
   const choices = new Choices([...'abcdefghij', 'green apple', 'red apple', 'lime']);
   const photos = [photo('1', 'red apple', 0), photo('2', 'red apple', 0)];
-  const offered = choices.for(photos[1]!, photos, new Map([['1', 'lime']]));
+  const offered = choices.for(photos[1]!, photos, { corrections: new Map([['1', 'lime']]), carried: new Map() });
   expect(offered.slice(0, 4)).toEqual(['red apple', 'lime', 'green apple', 'a']);
   const withRunnersUp = { ...photos[1]!, runners_up: ['j', 'c'] };
-  expect(choices.for(withRunnersUp, photos, new Map()).slice(0, 3)).toEqual(['red apple', 'j', 'c']);
+  expect(choices.for(withRunnersUp, photos, { corrections: new Map(), carried: new Map() }).slice(0, 3)).toEqual([
+    'red apple',
+    'j',
+    'c',
+  ]);
 });
 
 test('unsaved corrections go only to a review server on this machine', () => {
-  const corrections = [{ photo: 'a', label: 'pear & "co"' }];
+  const corrections = [{ photo: 'a', label: 'pear & "co"', replaces: 3 }];
   const address = withCorrections(' http://127.0.0.1:9/review.html#token=t ', corrections)!;
   expect(handedOver(new URL(address).hash)).toEqual(corrections);
   for (const other of ['http://shop.example/#token=t', 'javascript:0#token=t', 'http://127.0.0.1:9/', '']) {

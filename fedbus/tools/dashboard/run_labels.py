@@ -17,9 +17,12 @@ from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.from_run import list_labels, list_of_run
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.routes import get_review, get_thumbnail, post_corrections
+from fedbus.tools.review.server import HOST
 from fedbus.tools.run_control.run_lookup import find_run
 
 log = logging.getLogger(__name__)
+_LOWEST_RANDOM_PORT = 10_000
+"""A person has chosen a lower port for the gateway, and may need it again."""
 
 
 class RunLabels:
@@ -48,6 +51,7 @@ class RunLabels:
                 except ObjectMissingError as error:
                     raise LabelListError("the photos of this run were deleted", hint="review a later run") from error
                 self._listed_sequence = newest.sequence
+        await asyncio.to_thread(_remember_port, labels, request)
         return await get_review(labels, request)
 
     async def correct(self, request: Request) -> Response:
@@ -67,3 +71,11 @@ class RunLabels:
                 raise LabelListError(f"the run {run} has no list of labels", hint=hint)
             self._lists[run] = found.labels
         return self._lists[run]
+
+
+def _remember_port(labels: LabelList, request: Request) -> None:
+    """Let ``data labels review`` continue on the port of a demo, where the browser has its unsaved labels."""
+    port = request.url.port or 0
+    if request.url.hostname == HOST and port >= _LOWEST_RANDOM_PORT:
+        with labels.opened() as store:
+            store.set_port(port)

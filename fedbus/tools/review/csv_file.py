@@ -24,6 +24,8 @@ from fedbus.tools.review.photos import ID_DIGITS
 from fedbus.tools.review.store import NO_CORRECTION, Correction, Entry
 
 PERSON = "person"
+SIMILAR = "similar"
+"""The giver of a label that was carried over from the person's labels of similar photos."""
 COLUMNS = ("file", "label", "probability", "given_by", "label_before", "id")
 ROW_ID = re.compile(rf"p([0-9a-f]{{{ID_DIGITS}}})-([0-9]{{1,12}})-([0-9a-f]{{8}})")
 """It begins with a letter, so that no spreadsheet takes it for a number."""
@@ -54,12 +56,14 @@ class Sheet(NamedTuple):
         header: the cells of its header. ``names`` are the same in the spelling of ``COLUMNS``.
         rows: the rows with a label or an id.
         has_other_rows: whether it has any further text, such as a title or a sum.
+        separator: a semicolon if the spreadsheet has saved any between cells, or has not split the rows at commas.
     """
 
     header: Sequence[str] = ()
     names: Sequence[str] = ()
     rows: Sequence[Row] = ()
     has_other_rows: bool = False
+    separator: str = ","
 
 
 def checksum(label: str | None) -> str:
@@ -68,35 +72,48 @@ def checksum(label: str | None) -> str:
 
 
 def file_content(
-    entries: Iterable[Entry], corrections: Mapping[str, Correction], own_rows: Sequence[Sequence[str]] = ()
+    entries: Iterable[Entry],
+    guesses: Iterable[str | None],
+    corrections: Mapping[str, Correction],
+    own_rows: Sequence[Sequence[str]],
+    separator: str,
 ) -> bytes:
     """Return the CSV file for these photos. ``own_rows`` continue the header and each row, as a person typed them."""
     rows = [list(COLUMNS)]
-    for entry in entries:
-        cells = _cells(entry, corrections.get(entry.photo, NO_CORRECTION))
-        rows.append([csv_cell(cell or "") for cell in cells])
+    rows += (
+        _cells(entry, guess, corrections.get(entry.photo, NO_CORRECTION))
+        for entry, guess in zip(entries, guesses, strict=True)
+    )
     for row, own_cells in zip(rows, own_rows, strict=False):
         row += own_cells
     file = io.StringIO(newline="")
-    csv.writer(file, lineterminator="\n").writerows(rows)
+    csv.writer(file, delimiter=separator, lineterminator="\n").writerows(rows)
     text = file.getvalue()
     # Without a byte order mark, Excel reads the file in the code page of Windows.
     return text.encode("ascii" if text.isascii() else "utf-8-sig")
 
 
-def _cells(entry: Entry, correction: Correction) -> tuple[str | None, ...]:
-    label = correction.label or entry.label
-    given_by = PERSON if correction.label else entry.given_by
-    probability = None
+def _cells(entry: Entry, guess: str | None, correction: Correction) -> list[str]:
+    label = correction.label or guess
+    given_by: str = entry.given_by
+    if correction.label:
+        given_by = PERSON
+    elif label is None:
+        given_by = ""
+    elif label != entry.label:
+        given_by = SIMILAR
+    probability = ""
     if entry.probability is not None and label in (entry.guess, None):
         probability = f"{entry.probability:.2f}"
     row_id = f"p{entry.photo}-{correction.number}-{checksum(label)}"
-    return entry.file, label, probability, given_by if label else None, label, row_id
+    label_cell = csv_cell(label or "")
+    return [csv_cell(entry.file), label_cell, probability, given_by, label_cell, row_id]
 
 
-def has_only_usual_columns(content: bytes) -> bool:
-    """Return whether a file that fedbus has written has no column of a person."""
-    return content.partition(b"\n")[0].endswith(",".join(COLUMNS).encode())
+def separator_of_usual_columns(content: bytes) -> str | None:
+    """Return the separator of a file that fedbus has written, or None if it has a column of a person."""
+    header = content.partition(b"\n")[0]
+    return next((separator for separator in ",;" if header.endswith(separator.join(COLUMNS).encode())), None)
 
 
 def read_sheet(path: Path, content: bytes) -> Sheet:
@@ -107,6 +124,40 @@ def read_sheet(path: Path, content: bytes) -> Sheet:
         raise LabelListError(f"{path} is not a text file", hint=_AGAIN) from error
     if not text.strip():
         return Sheet()
+    if outer := _unsplit_by(text):
+        return _sheet(path, _split(path, text, outer))._replace(separator=";")
+    return _sheet(path, text)
+
+
+def _unsplit_by(text: str) -> Dialect | None:
+    """Return the dialect of a spreadsheet that has saved each row in one cell, or None if there is no sign of that.
+
+    Where semicolons separate cells, Excel does not split rows at commas. It then quotes whole rows that have a quote.
+    """
+    header = next((line for line in text.split("\n") if ",".join(COLUMNS[:2]) in line), None)
+    if header is None:
+        return None
+    for dialect in map(Dialect, ";\t"):
+        first, *beside = next(rows_in(header, dialect))
+        if first.endswith(COLUMNS[-1]) and beside:
+            return dialect
+    has_quoted_row = re.search(rf'^"[^\n]*,{ROW_ID.pattern}(,[^\n]*)?"\r?$', text, re.MULTILINE)
+    return Dialect(";") if has_quoted_row else None
+
+
+def _split(path: Path, text: str, dialect: Dialect) -> str:
+    """Return the rows that are in the first cells of a file, followed by what a person has typed beside them."""
+    lines = []
+    for _, cells in _numbered_rows(path, text, dialect):
+        # A semicolon in a name has split its row before the id.
+        end = next((place for place, cell in enumerate(cells, 1) if ROW_ID.search(cell)), 1)
+        beside = io.StringIO()
+        csv.writer(beside, lineterminator="").writerow(["", *cells[end:]] if any(cells[end:]) else [])
+        lines.append(dialect.separator.join(cells[:end]) + beside.getvalue())
+    return "\n".join(lines)
+
+
+def _sheet(path: Path, text: str) -> Sheet:
     dialect, names = _header(path, text)
     header: Sequence[str] = ()
     rows = []
@@ -114,7 +165,7 @@ def read_sheet(path: Path, content: bytes) -> Sheet:
     for number, cells in _numbered_rows(path, text, dialect):
         is_header = _as_names(cells)[: len(names)] == names
         by_name = dict(zip(names, map(str.strip, cells), strict=False))
-        has_id = any(ROW_ID.fullmatch(cell.strip().lower()) for cell in cells)
+        has_id = any(ROW_ID.search(cell.lower()) for cell in cells)
         if has_id and not ROW_ID.fullmatch(by_name.get("id", "").lower()):
             hint = f"put a label that contains {dialect.separator!r} in double quotes, and keep the other cells"
             raise LabelListError(f"{path}, row {number}: the cells do not match the header", hint=hint)
@@ -124,7 +175,7 @@ def read_sheet(path: Path, content: bytes) -> Sheet:
             rows.append(_row(number, by_name, cells))
         elif any(map(str.strip, cells)):
             has_other_rows = True
-    return Sheet(header, names, rows, has_other_rows)
+    return Sheet(header, names, rows, has_other_rows, ";" if dialect.separator == ";" else ",")
 
 
 def _row(number: int, by_name: Mapping[str, str], cells: Sequence[str]) -> Row:

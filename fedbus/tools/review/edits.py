@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from difflib import get_close_matches
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.data.class_names import FolderLookup
 from fedbus.data.csv_text import csv_cell
 from fedbus.data.wording import Note, listed, number_of, quoted
+from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.csv_file import PERSON, ROW_ID, Row, checksum
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.store import NO_CORRECTION, Store
@@ -56,6 +58,7 @@ class _EditFinder:
 
     def __init__(self, path: Path, store: Store, classes: Sequence[str]) -> None:
         self._path = path
+        self._store = store
         self._classes = classes
         self._lookup = FolderLookup(classes)
         self._by_cell = {csv_cell(name).strip(): name for name in classes}
@@ -95,8 +98,19 @@ class _EditFinder:
         if row.label == row.label_before:
             return None
         label = self._class_in(row)
-        present = self._corrections.get(entry.photo, NO_CORRECTION).label or entry.label
-        return None if label == present else _Edit(row, entry.photo, label)
+        corrected = self._corrections.get(entry.photo, NO_CORRECTION).label
+        unedited = [corrected or self._guesses[entry.file]]
+        if corrected is None and row.label_before is None:
+            # The row may be from before a label was carried over to its photo.
+            unedited.append(entry.label)
+        return None if label in unedited else _Edit(row, entry.photo, label)
+
+    @cached_property
+    def _guesses(self) -> dict[str, str | None]:
+        """The label of each file without its correction, as the CSV file shows it."""
+        adviser = adviser_of(self._store)
+        guesses = adviser.labels_of(adviser.advice(self._corrections))
+        return {entry.file: guess for entry, guess in zip(adviser.entries, guesses, strict=True)}
 
     def _is_edited(self, row: Row, written: str) -> bool:
         found = self._matches(row.label)

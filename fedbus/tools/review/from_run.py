@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import time
-from collections.abc import AsyncIterable, Sequence
+from collections.abc import AsyncIterable, Mapping, Sequence
 from typing import NamedTuple
 
+from fedbus.agents.core.learning.label_weights import weighs_labels
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.errors import FedbusError, ObjectMissingError
@@ -22,8 +23,6 @@ from fedbus.tools.review.store import Entry, ListedRun
 from fedbus.tools.run_control.run_labels import LabelledPhoto, labelled_photos
 from fedbus.tools.run_control.run_lookup import first_event
 
-_RUNNERS_UP = 5
-"""Classes after the labeller's best that the page offers first."""
 _BATCH = 200
 """Photos that are in memory at once."""
 
@@ -61,7 +60,8 @@ async def list_labels(bus: EventBus, started: RunStarted, note: Note) -> LabelLi
     # A simulation may be set in the future, and would then keep all real runs out of the list.
     now = time.time()
     started_at = min(first.event.time.timestamp(), now) if first.event.time else now
-    run = ListedRun(name=started.run, started_at=started_at, classes=dataset.classes)
+    carries_over = weighs_labels(started.config)
+    run = ListedRun(name=started.run, started_at=started_at, classes=dataset.classes, carries_over=carries_over)
     has_photos = await fill_list(labels, run, labelled_photos(bus, started, dataset), note)
     return labels if has_photos else None
 
@@ -84,8 +84,10 @@ async def fill_list(labels: LabelList, run: ListedRun, photos: AsyncIterable[Lab
     entries: list[Entry] = []
     batch: list[LabelledPhoto] = []
     in_class_folders: set[str] = set()
+    answers: dict[str, Answer] = {}
     async for photo in photos:
         batch.append(photo)
+        answers[photo.file] = _answer_of(photo)
         if photo.is_in_class_folder:
             in_class_folders.add(photo.file)
         if len(batch) == _BATCH:
@@ -95,8 +97,14 @@ async def fill_list(labels: LabelList, run: ListedRun, photos: AsyncIterable[Lab
         entries += await asyncio.to_thread(_store_photos, labels, batch, run.classes)
     if entries:
         in_folders = [entry for entry in entries if entry.file in in_class_folders]
-        await asyncio.to_thread(_store_run, labels, run, entries, in_folders, note)
+        await asyncio.to_thread(_store_run, labels, run, entries, in_folders, answers, note)
     return bool(entries)
+
+
+def _answer_of(photo: LabelledPhoto) -> Answer:
+    # The answers in earlier recordings do not say whether they were rejected.
+    is_rejected = photo.label is None and photo.answer.guess is not None
+    return photo.answer.model_copy(update={"is_rejected": True}) if is_rejected else photo.answer
 
 
 def _store_photos(labels: LabelList, photos: Sequence[LabelledPhoto], classes: Sequence[str]) -> list[Entry]:
@@ -108,26 +116,26 @@ def _store_photos(labels: LabelList, photos: Sequence[LabelledPhoto], classes: S
         with store.locked():
             store.add_thumbnails(thumbnails)
 
-    def named(index: int | None) -> str | None:
-        return None if index is None else classes[index]
+    return [_entry_of(id_, photo, classes) for id_, photo in by_id]
 
-    return [
-        Entry(
-            file=photo.file,
-            photo=id_,
-            label=named(photo.label),
-            given_by="folder" if photo.is_by_person else "labeller",
-            guess=named(photo.opinion.guess),
-            probability=photo.opinion.probability,
-            doubt=photo.opinion.doubt,
-            runners_up=json.dumps([classes[index] for index in photo.opinion.runners_up[:_RUNNERS_UP]]),
-        )
-        for id_, photo in by_id
-    ]
+
+def _entry_of(id_: str, photo: LabelledPhoto, classes: Sequence[str]) -> Entry:
+    answer = _answer_of(photo)
+    guess = None if answer.guess is None else classes[answer.guess]
+    probability = next((share for label, share in answer.probabilities if label == answer.guess), None)
+    if photo.is_by_person and photo.label is not None:
+        return Entry(photo.file, id_, classes[photo.label], "folder", guess, probability)
+    # The run's label may have been carried over from corrections, which the person can take back.
+    return Entry(photo.file, id_, None if answer.is_rejected else guess, "labeller", guess, probability)
 
 
 def _store_run(
-    labels: LabelList, run: ListedRun, entries: Sequence[Entry], in_folders: Sequence[Entry], note: Note
+    labels: LabelList,
+    run: ListedRun,
+    entries: Sequence[Entry],
+    in_folders: Sequence[Entry],
+    answers: Mapping[str, Answer],
+    note: Note,
 ) -> None:
     with labels.opened() as store:
         earlier = store.run()
@@ -136,8 +144,9 @@ def _store_run(
             return
         with store.locked():
             corrected = store.all_corrected_labels()
-            from_folders = _folder_labels(in_folders, store.entries())
-            store.list_run(run, [_uncorrected(entry, corrected, from_folders) for entry in entries])
+            from_folders = _folder_labels(in_folders, store.entries(), run.classes)
+            uncorrected = [_uncorrected(entry, answers[entry.file], corrected, from_folders) for entry in entries]
+            store.list_run(run, uncorrected, {entry.photo: answers[entry.file] for entry in entries})
         try:
             # Edits that were made during the run may name classes of the earlier one.
             labels.update_file(store, note, earlier.classes)
@@ -145,16 +154,20 @@ def _store_run(
             note(f"the CSV file keeps your edits, and lacks this run's labels: {error.with_hint}")
 
 
-def _folder_labels(in_folders: Sequence[Entry], earlier: Sequence[Entry]) -> dict[str, str | None]:
+def _folder_labels(
+    in_folders: Sequence[Entry], earlier: Sequence[Entry], classes: Sequence[str]
+) -> dict[str, str | None]:
     """Return the class of each file's folder. A correction hides it from the run, but the earlier list has it."""
-    known = {entry.file: entry.label for entry in earlier if entry.given_by == "folder"}
+    known = {entry.file: entry.label for entry in earlier if entry.given_by == "folder" and entry.label in classes}
     return {entry.file: known.get(entry.file, entry.label) for entry in in_folders}
 
 
-def _uncorrected(entry: Entry, corrected: set[tuple[str, str | None]], from_folders: dict[str, str | None]) -> Entry:
+def _uncorrected(
+    entry: Entry, answer: Answer, corrected: set[tuple[str, str | None]], from_folders: dict[str, str | None]
+) -> Entry:
     """Return an entry with the label that its photo has if the person takes the correction back."""
     if entry.given_by != "folder" or (entry.photo, entry.label) not in corrected:
         return entry
     if entry.file in from_folders:
         return entry._replace(label=from_folders[entry.file])
-    return entry._replace(label=entry.guess, given_by="labeller")
+    return entry._replace(label=None if answer.is_rejected else entry.guess, given_by="labeller")

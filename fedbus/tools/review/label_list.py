@@ -13,9 +13,11 @@ from pathlib import Path
 from fedbus.bus.process.files import kept_aside, write_atomically
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_short_text
 from fedbus.data.wording import Note
+from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.csv_file import ROW_ID, file_content, read_sheet
 from fedbus.tools.review.edits import take_in
 from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.messages import Advice
 from fedbus.tools.review.own_columns import own_columns
 from fedbus.tools.review.settings import ReviewSettings
 from fedbus.tools.review.store import Store, opened_store
@@ -80,21 +82,31 @@ class LabelList:
     def write_file(self, store: Store, read: bytes, note: Note) -> None:
         """Replace the content that ``take_in_edits`` has read, and keep the columns that a person has added."""
         with store.locked():
-            entries = store.entries()
-            own = own_columns(self.path, read, entries, is_edited=_digest(read) != store.written_digest())
-            content = file_content(entries, store.corrections(), own.rows)
-            # If a spreadsheet has saved the file just now, the next call takes that in.
-            if not entries or content == read or self._content() != read:
-                return
-            try:
-                if not own.is_everything:
-                    note(f"{self.path} has text that belongs to no listed photo; {kept_aside(self.path)} keeps it")
+            is_current = _digest(read) == store.written_digest() and not store.has_changed_since_writing()
+            if store.listing() and not is_current:
+                self.write_advised(store, read, adviser_of(store).advice(store.corrections()), note)
+
+    def write_advised(self, store: Store, read: bytes, advice: Advice, note: Note) -> None:
+        """Write as ``write_file`` does, with this order and these guesses. The store must be locked."""
+        adviser = adviser_of(store)
+        guesses = adviser.labels_of(advice)
+        entries = [adviser.entries[index] for index in advice.order]
+        own = own_columns(self.path, read, entries, is_edited=_digest(read) != store.written_digest())
+        labels = [guesses[index] for index in advice.order]
+        content = file_content(entries, labels, store.corrections(), own.rows, own.separator)
+        # If a spreadsheet has saved the file just now, the next call takes that in.
+        if self._content() != read:
+            return
+        try:
+            if not own.is_everything:
+                note(f"{self.path} has text that belongs to no listed photo; {kept_aside(self.path)} keeps it")
+            if content != read:
                 write_atomically(self.path, content)
-            except OSError as error:
-                # On Windows, a spreadsheet locks the file that it shows.
-                note(f"{self.path} is not up to date ({error.strerror}); your labels are safe in {self.store_path}")
-            else:
-                store.set_written_digest(_digest(content))
+        except OSError as error:
+            # On Windows, a spreadsheet locks the file that it shows.
+            note(f"{self.path} is not up to date ({error.strerror}); your labels are safe in {self.store_path}")
+        else:
+            store.set_written_digest(_digest(content))
 
     def _content(self) -> bytes:
         if not self.path.is_file():

@@ -19,13 +19,24 @@ class ListedPhoto(Frozen):
 
     id: PhotoId
     file: str
-    label: str | None = Field(description="its class without the correction; null if the labeller was unsure")
+    label: str | None = Field(description="its class without any correction; null if the labeller was unsure")
     is_from_folder: bool = Field(description="whether that class is the one of its folder")
     guess: str | None = Field(description="the labeller's best class")
     probability: float | None = Field(description="of that class")
-    doubt: float | None = Field(description="the higher, the likelier is a wrong label")
     runners_up: tuple[str, ...] = Field(description="the labeller's next classes, the likeliest first")
     correction: str | None
+    correction_number: int = Field(description="of its newest correction, even if that was taken back; else 0")
+
+
+class Advice(Frozen):
+    """What follows from the person's labels. Photos and classes are indices into those of the review."""
+
+    listing: str = Field(description="changes when a run replaces the photos or the classes")
+    order: tuple[int, ...] = Field(description="all photos: the most useful first, and the person's last")
+    guesses: tuple[int | None, ...] = Field(description="each photo's class, unless a correction replaces it")
+    unconfirmed: tuple[int, ...] = Field(description="the classes that the person has given no photo")
+    last_labels: int = Field(description="number of the newest labels, whose changes are counted")
+    changed: int | None = Field(description="guesses that these have changed; null if no label is carried over")
 
 
 class Review(Frozen):
@@ -36,6 +47,7 @@ class Review(Frozen):
     command: str = Field(description="the command that serves the page for this file")
     classes: tuple[str, ...]
     photos: tuple[ListedPhoto, ...]
+    advice: Advice
     problem: str = Field(description="what the person should know about the CSV file; may be empty")
 
 
@@ -44,15 +56,19 @@ class NewCorrection(Frozen):
 
     photo: PhotoId
     label: ClassName | None = Field(description="null takes the photo's correction back")
+    replaces: int | None = Field(default=None, description="store it only if the photo has this correction_number")
 
 
 class NewCorrections(Frozen):
     """The body of a request that saves corrections."""
 
     corrections: tuple[NewCorrection, ...] = Field(max_length=MAX_CORRECTIONS)
+    looking_at: PhotoId | None = Field(default=None, description="the photo that stays first in the new order")
 
 
 class Saved(Frozen):
     """The response when corrections are on the disk."""
 
+    numbers: tuple[int | None, ...] = Field(description="of each correction; null if ``replaces`` has kept it out")
+    advice: Advice
     problem: str = Field(description="as in Review")

@@ -8,10 +8,19 @@ from pathlib import Path
 from typing import NamedTuple, get_args
 
 from fedbus.data.csv_text import csv_cell
-from fedbus.tools.review.csv_file import COLUMNS, PERSON, ROW_ID, Row, Sheet, has_only_usual_columns, read_sheet
+from fedbus.tools.review.csv_file import (
+    COLUMNS,
+    PERSON,
+    ROW_ID,
+    SIMILAR,
+    Row,
+    Sheet,
+    read_sheet,
+    separator_of_usual_columns,
+)
 from fedbus.tools.review.store import Entry, GivenBy
 
-_GIVERS = ("", PERSON, *get_args(GivenBy))
+_GIVERS = ("", PERSON, SIMILAR, *get_args(GivenBy))
 
 
 class OwnColumns(NamedTuple):
@@ -20,16 +29,18 @@ class OwnColumns(NamedTuple):
     Attributes:
         rows: their header, and then their cells for each entry. Empty if there are no such columns.
         is_everything: whether the new file loses nothing that the person has typed, such as a title.
+        separator: the one that the person's spreadsheet expects.
     """
 
     rows: Sequence[Sequence[str]] = ()
     is_everything: bool = True
+    separator: str = ","
 
 
 def own_columns(path: Path, content: bytes, entries: Sequence[Entry], *, is_edited: bool) -> OwnColumns:
     """Return the columns that a file has beside those of fedbus, in the order of these entries."""
-    if not is_edited and has_only_usual_columns(content):
-        return OwnColumns()
+    if not is_edited and (separator := separator_of_usual_columns(content)):
+        return OwnColumns(separator=separator)
     sheet = read_sheet(path, content)
     positions = _own_positions(sheet)
     cells_of_entries = [[""] * len(positions) for _ in entries]
@@ -48,7 +59,7 @@ def own_columns(path: Path, content: bytes, entries: Sequence[Entry], *, is_edit
         else:
             cells_of_entries[index] = cells
     rows = [_at(sheet.header, positions), *cells_of_entries] if positions else []
-    return OwnColumns(rows, is_everything)
+    return OwnColumns(rows, is_everything, sheet.separator)
 
 
 def _has_note_in_usual_column(row: Row) -> bool:

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import json
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
 from fedbus.agents.gateway.transport.request_body import InvalidRequestError, read_body
 from fedbus.bus.interface import JSON_TYPE
-from fedbus.data.class_names import ClassLookup
+from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.messages import ListedPhoto, NewCorrections, Review, Saved
+from fedbus.tools.review.messages import Advice, ListedPhoto, NewCorrection, NewCorrections, Review, Saved
 from fedbus.tools.review.originals import LARGE_SIDE, from_original
 from fedbus.tools.review.photos import THUMBNAIL_SIDE
-from fedbus.tools.review.store import NO_CORRECTION, Store
+from fedbus.tools.review.store import NO_CORRECTION, Entry, Store
 
 MAX_PHOTOS = 100_000
 """Most photos that the page shows. It reads no longer lists."""
@@ -58,64 +58,89 @@ def _photo(labels: LabelList, photo: str, side: int) -> bytes | None:
 
 def _review(labels: LabelList) -> Review:
     with labels.opened() as store:
-        problem = _update_file(labels, store)
+        if (count := len(store.entries())) > MAX_PHOTOS:
+            message = f"the list has {count:,} photos, and the page shows at most {MAX_PHOTOS:,}"
+            raise LabelListError(message, hint=f"edit {labels.path} instead")
+        if not count:
+            raise LabelListError(f"{labels.path} has no photos yet", hint="let the run finish, and reload this page")
+        file = _CsvFile(labels, store)
         with store.locked():
-            run = store.run()
-            entries = store.entries()
+            adviser = adviser_of(store)
             corrections = store.corrections()
-    if len(entries) > MAX_PHOTOS:
-        message = f"the list has {len(entries):,} photos, and the page shows at most {MAX_PHOTOS:,}"
-        raise LabelListError(message, hint=f"edit {labels.path} instead")
-    lookup = ClassLookup(run.classes)
+            advice = adviser.advice(corrections)
+            file.write(advice)
 
-    def usable_correction(photo: str) -> str | None:
-        label = corrections.get(photo, NO_CORRECTION).label
-        found = lookup.find(label) if label else ()
-        return found[0] if len(found) == 1 else None
-
-    photos = tuple(
-        ListedPhoto(
+    def listed(entry: Entry, runners_up: tuple[str, ...]) -> ListedPhoto:
+        correction = corrections.get(entry.photo, NO_CORRECTION)
+        return ListedPhoto(
             id=entry.photo,
             file=entry.file,
             label=entry.label,
             is_from_folder=entry.given_by == "folder",
             guess=entry.guess,
             probability=entry.probability,
-            doubt=entry.doubt,
-            runners_up=json.loads(entry.runners_up),
-            correction=usable_correction(entry.photo),
+            runners_up=runners_up,
+            correction=adviser.class_of(correction),
+            correction_number=correction.number,
         )
-        for entry in entries
-    )
+
     return Review(
-        run=run.name,
+        run=adviser.run.name,
         file=str(labels.path),
         command=labels.review_command,
-        classes=run.classes,
-        photos=photos,
-        problem=problem,
+        classes=adviser.run.classes,
+        photos=tuple(map(listed, adviser.entries, adviser.runners_up)),
+        advice=advice,
+        problem=file.problem,
     )
 
 
 def _save(labels: LabelList, new: NewCorrections) -> Saved:
     with labels.opened() as store:
-        # Edits of the CSV file are older than these corrections, so they go first. A mistake is reported below.
-        with suppress(LabelListError):
-            labels.take_in_edits(store, lambda sentence: None)
+        # Edits of the CSV file are older than these corrections, so they go first.
+        file = _CsvFile(labels, store)
         with store.locked():
-            # A class need not be among those of the list, since a later run may have replaced them meanwhile.
-            for correction in new.corrections:
-                if store.thumbnail(correction.photo) is None:
-                    raise InvalidRequestError(f"{labels.path} has no photo {correction.photo}", hint="reload the page")
-                store.correct(correction.photo, correction.label)
-        return Saved(problem=_update_file(labels, store))
+            numbers = tuple(_store_correction(labels, store, correction) for correction in new.corrections)
+        with store.locked():
+            advice = adviser_of(store).advice(store.corrections(), new.looking_at)
+            file.write(advice)
+    return Saved(numbers=numbers, advice=advice, problem=file.problem)
 
 
-def _update_file(labels: LabelList, store: Store) -> str:
-    """Bring the CSV file up to date, and return what the person should know. The page works even if that fails."""
-    notes: list[str] = []
-    try:
-        labels.update_file(store, notes.append)
-    except LabelListError as error:
-        notes.append(error.with_hint)
-    return ". ".join(notes)
+def _store_correction(labels: LabelList, store: Store, new: NewCorrection) -> int | None:
+    if store.thumbnail(new.photo) is None:
+        raise InvalidRequestError(f"{labels.path} has no photo {new.photo}", hint="reload the page")
+    if new.replaces is not None and new.replaces != store.corrections().get(new.photo, NO_CORRECTION).number:
+        return None
+    # A class need not be among those of the list, since a later run may have replaced them meanwhile.
+    return store.correct(new.photo, new.label)
+
+
+class _CsvFile:
+    """Takes in the edits of the CSV file, and writes it again. The page works even if that fails."""
+
+    def __init__(self, labels: LabelList, store: Store) -> None:
+        self._labels = labels
+        self._store = store
+        self._notes: list[str] = []
+        self._read: bytes | None = None
+        with self._noting_errors():
+            self._read = labels.take_in_edits(store, self._notes.append)
+
+    @property
+    def problem(self) -> str:
+        """What the person should know."""
+        return ". ".join(self._notes)
+
+    def write(self, advice: Advice) -> None:
+        """Write the file in the page's order, unless it has a mistake."""
+        if self._read is not None:
+            with self._noting_errors():
+                self._labels.write_advised(self._store, self._read, advice, self._notes.append)
+
+    @contextmanager
+    def _noting_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except LabelListError as error:
+            self._notes.append(error.with_hint)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -19,7 +19,8 @@ from fedbus.agents.gateway.transport.request_body import reporting_errors
 from fedbus.agents.gateway.transport.security_headers import SECURITY_HEADERS, WithHeaders
 from fedbus.agents.gateway.transport.static_files import DashboardFiles
 from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
-from fedbus.agents.runtime.web import listening, serving
+from fedbus.agents.runtime.web import Listener, listening, serving
+from fedbus.bus.errors import PortTakenError
 from fedbus.data.wording import some_of
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.label_list import LabelList
@@ -80,6 +81,20 @@ async def review_page(labels: LabelList) -> AsyncIterator[str]:
     if not (PAGE / REVIEW_PAGE).is_file():
         raise LabelListError("the review page is not built", hint=f"{missing_page_hint()}, or edit {labels.path}")
     token = secrets.token_urlsafe(16)
-    with listening(HOST, 0, hint="close another program") as listener:
+    with _listening(labels) as listener:
         async with serving(application(labels, token), listener, stop=asyncio.Event()):
             yield f"{listener.url}/{REVIEW_PAGE}#token={token}"
+
+
+@contextmanager
+def _listening(labels: LabelList) -> Iterator[Listener]:
+    """Listen on the list's last port if it is free. A browser gives unsaved labels only to a page from that port."""
+    hint = "close another program"
+    with ExitStack() as stack:
+        with labels.opened() as store:
+            try:
+                listener = stack.enter_context(listening(HOST, store.port(), hint=hint))
+            except PortTakenError:
+                listener = stack.enter_context(listening(HOST, 0, hint=hint))
+            store.set_port(listener.socket.getsockname()[1])
+        yield listener

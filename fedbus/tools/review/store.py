@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
@@ -11,33 +12,18 @@ from typing import Literal, NamedTuple
 
 from pydantic import BaseModel
 
+from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.bus.process.private import private_file
 from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.tables import prepare_tables
 
 _WAIT_S = 20.0
 """Longest wait for another process that is changing the list."""
-_TABLES = """
-CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
-CREATE TABLE IF NOT EXISTS photos (id TEXT PRIMARY KEY, file TEXT NOT NULL);
-CREATE TABLE IF NOT EXISTS thumbnails (photo TEXT PRIMARY KEY, jpeg BLOB NOT NULL);
-CREATE TABLE IF NOT EXISTS entries (
-    file TEXT NOT NULL, photo TEXT NOT NULL, label TEXT, given_by TEXT NOT NULL,
-    guess TEXT, probability REAL, doubt REAL, runners_up TEXT NOT NULL
-);
-CREATE TABLE IF NOT EXISTS corrections (
-    number INTEGER PRIMARY KEY, photo TEXT NOT NULL, label TEXT, made_at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
-);
-CREATE TABLE IF NOT EXISTS edits (row_id TEXT PRIMARY KEY, label TEXT);
-CREATE TABLE IF NOT EXISTS sides (
-    seed TEXT NOT NULL, content TEXT NOT NULL, file TEXT NOT NULL, is_held_out INTEGER NOT NULL,
-    PRIMARY KEY (seed, content, file)
-);
-"""
 GivenBy = Literal["labeller", "folder"]
 
 
 class Entry(NamedTuple):
-    """A photo of the listed run, without its correction. Two files with the same pixels have the same ``photo``."""
+    """A photo of the listed run, without any correction. Two files with the same pixels have the same ``photo``."""
 
     file: str
     photo: str
@@ -45,9 +31,6 @@ class Entry(NamedTuple):
     given_by: GivenBy
     guess: str | None
     probability: float | None
-    doubt: float | None
-    runners_up: str
-    """JSON list with the labeller's next classes."""
 
 
 class Correction(NamedTuple):
@@ -74,6 +57,8 @@ class ListedRun(BaseModel):
     name: str = ""
     started_at: float = 0
     classes: tuple[str, ...] = ()
+    carries_over: bool = False
+    """Whether such a run carries a person's labels over to similar photos."""
 
 
 class Store:
@@ -97,12 +82,31 @@ class Store:
         """Return the photos of the listed run, in the order of their files."""
         return [Entry(*row) for row in self._database.execute("SELECT * FROM entries ORDER BY file")]
 
-    def list_run(self, run: ListedRun, entries: Iterable[Entry]) -> None:
+    def answers(self) -> dict[str, Answer]:
+        """Return the labeller's answer for each photo of the listed run."""
+        rows = self._database.execute("SELECT photo, json FROM answers")
+        return {photo: Answer.model_validate_json(answer) for photo, answer in rows}
+
+    def list_run(self, run: ListedRun, entries: Iterable[Entry], answers: Mapping[str, Answer]) -> None:
         """Replace the listed run. Earlier photos keep their thumbnails and corrections."""
         self._set_fact("run", run.model_dump_json())
         self._database.execute("DELETE FROM entries")
-        self._database.executemany("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?)", entries)
+        self._database.executemany("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?)", entries)
         self._database.execute("INSERT OR REPLACE INTO photos SELECT photo, file FROM entries")
+        self._database.execute("DELETE FROM answers")
+        rows = ((photo, answer.model_dump_json()) for photo, answer in answers.items())
+        self._database.executemany("INSERT INTO answers VALUES (?, ?)", rows)
+        self._set_fact("listing", self._digest_of_run())
+
+    def listing(self) -> str:
+        """Return a text that changes with the listed run, its entries and its answers."""
+        return self._fact("listing")
+
+    def _digest_of_run(self) -> str:
+        digest = hashlib.sha256(self.run().model_dump_json(exclude={"started_at"}).encode())
+        for row in self._database.execute("SELECT * FROM entries JOIN answers USING (photo) ORDER BY file"):
+            digest.update(json.dumps(row).encode())
+        return digest.hexdigest()
 
     def files(self) -> dict[str, str]:
         """Return the last known file of each photo that was ever listed."""
@@ -149,13 +153,15 @@ class Store:
         """Return when each photo's newest correction was made. Later times sort last."""
         return dict(self._database.execute("SELECT photo, made_at FROM corrections ORDER BY number"))
 
-    def correct(self, photo: str, label: str | None, made_at: str | None = None) -> None:
-        """Add a correction. None takes the photo's correction back. A copied correction keeps its time."""
+    def correct(self, photo: str, label: str | None, made_at: str | None = None) -> int:
+        """Add a correction, and return its number. None takes a correction back. A copied one keeps its time."""
         made_now = "strftime('%Y-%m-%d %H:%M:%f')"
-        self._database.execute(
+        added = self._database.execute(
             f"INSERT INTO corrections (photo, label, made_at) VALUES (?, ?, coalesce(?, {made_now}))",
             (photo, label, made_at),
         )
+        assert added.lastrowid is not None
+        return added.lastrowid
 
     def sides(self) -> dict[int, list[Side]]:
         """Return the sides of the files for each seed, the newest last."""
@@ -182,8 +188,25 @@ class Store:
         return self._fact("written")
 
     def set_written_digest(self, digest: str) -> None:
-        """Remember the SHA-256 of the CSV file that was just written."""
+        """Remember the SHA-256 of the CSV file that was just written, and the state from which it was."""
         self._set_fact("written", digest)
+        self._set_fact("written_state", self._state())
+
+    def has_changed_since_writing(self) -> bool:
+        """Return whether the CSV file lacks a correction, or the listed run."""
+        return self._fact("written_state") != self._state()
+
+    def _state(self) -> str:
+        (newest,) = self._database.execute("SELECT max(number) FROM corrections").fetchone()
+        return f"{self.listing()} {newest}"
+
+    def port(self) -> int:
+        """Return the port from which the page was last served, or 0."""
+        return int(self._fact("port") or 0)
+
+    def set_port(self, port: int) -> None:
+        """Remember the port from which the page is served."""
+        self._set_fact("port", str(port))
 
     def _fact(self, name: str) -> str:
         row = self._database.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
@@ -198,7 +221,7 @@ def opened_store(path: Path) -> Iterator[Store]:
     """Open a store, or create it. Raise LabelListError if that or a use within the block fails."""
     try:
         with closing(sqlite3.connect(private_file(path), timeout=_WAIT_S, isolation_level=None)) as database:
-            database.executescript(_TABLES)
+            prepare_tables(database)
             yield Store(database)
     except (OSError, sqlite3.OperationalError) as error:
         hint = "check the folder's permissions and free space"

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
-from itertools import islice
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.doubt import doubts_of
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.photo_labels import Answer, Answers, UserPhotos
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -18,19 +15,6 @@ from fedbus.bus.interface import EventBus, get_large, stored_events
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.data.user_dataset import decode_examples
-
-
-class Opinion(NamedTuple):
-    """The labeller's best class for a photo, even if it is unsure, or a person has chosen another.
-
-    Its ``probability`` and the result of ``doubts_of`` are None if the labeller has no probabilities.
-    """
-
-    guess: int | None
-    probability: float | None
-    doubt: float | None
-    runners_up: tuple[int, ...] = ()
-    """Its other likely classes, the likeliest first."""
 
 
 class LabelledPhoto(NamedTuple):
@@ -41,6 +25,7 @@ class LabelledPhoto(NamedTuple):
         pixels: as the model and the labeller have seen it, [height, width, channels].
         label: the index of its class in the run, or None if it has no label.
         is_by_person: whether that label is from a class folder or a correction.
+        answer: the labeller's own, even if it is unsure, or a person has chosen another class.
         is_in_class_folder: whether a folder gives it a true label, which a correction may have replaced.
     """
 
@@ -48,7 +33,7 @@ class LabelledPhoto(NamedTuple):
     pixels: NDArray[np.uint8]
     label: int | None
     is_by_person: bool
-    opinion: Opinion
+    answer: Answer
     is_in_class_folder: bool = False
 
 
@@ -64,23 +49,14 @@ async def labelled_photos(bus: EventBus, started: RunStarted, dataset: RunDatase
     Raises:
         ObjectMissingError: the photos were deleted, or are not in the recording.
     """
-    users = [user async for user in _labelled_users(bus, started, dataset)]
-    answers = [answer for user in users for answer in user.answers]
-    true_labels = [label for user in users for label in user.photos.true_labels]
-    doubts = iter(await asyncio.to_thread(doubts_of, answers, true_labels, len(dataset.classes)))
-    for user in users:
+    async for user in _labelled_users(bus, started, dataset):
         images, _ = decode_examples(await get_large(bus.objects, user.event.shard))
         reviewed = set(user.photos.reviewed)
-        for index, doubt in enumerate(islice(doubts, len(images))):
+        for index, (image, answer) in enumerate(zip(images, user.answers, strict=True)):
             label = user.event.labels[index]
-            answer = user.answers[index]
-            probability = next((share for of_class, share in answer.probabilities if of_class == answer.guess), None)
             is_by_person = label is not None and label == user.photos.true_labels[index]
-            ranked = sorted(answer.probabilities, key=lambda pair: pair[1], reverse=True)
-            runners_up = tuple(of_class for of_class, _ in ranked if of_class != answer.guess)
-            opinion = Opinion(answer.guess, probability, doubt, runners_up)
             in_class_folder = is_by_person and index not in reviewed
-            yield LabelledPhoto(user.photos.files[index], images[index], label, is_by_person, opinion, in_class_folder)
+            yield LabelledPhoto(user.photos.files[index], image, label, is_by_person, answer, in_class_folder)
 
 
 async def _labelled_users(bus: EventBus, started: RunStarted, dataset: RunDataset) -> AsyncIterator[_LabelledUser]:

@@ -169,7 +169,7 @@ def _serve_page(file: Path) -> None:
 
     asyncio.run(until_interrupted(serve()))
     console.print()
-    console.print(f"To train with your labels in {file}, run the same command again.", soft_wrap=True)
+    console.print(f"To train with your labels in {file}, run the command again that trained the model.", soft_wrap=True)
 
 
 def _settle(labels: LabelFile, id_: str, path: Path) -> None:

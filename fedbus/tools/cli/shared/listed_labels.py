@@ -29,6 +29,6 @@ async def listed_labels(bus: EventBus, started: RunStarted) -> list[str]:
     if labels is None:
         return []
     return [
-        f"{labels.path}: the photos' labels. Correct them there or on a page, and the next run uses your labels:",
+        f"{labels.path}: the photos' labels. Check the first twenty there or on a page, and run this command again:",
         f"  {labels.review_command}",
     ]

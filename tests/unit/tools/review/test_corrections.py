@@ -45,7 +45,10 @@ def next_run(tmp_path: Path) -> NextRun:
 
 
 def rows_of(labels: LabelList) -> Rows:
-    return list(csv.DictReader(io.StringIO(labels.path.read_text("utf-8-sig"))))
+    """Return the rows in the order of their files."""
+    text = labels.path.read_text("utf-8-sig")
+    rows = csv.DictReader(io.StringIO(text), delimiter=";" if text.startswith("file;") else ",")
+    return sorted(rows, key=lambda row: row["file"].lstrip("'"))
 
 
 def save(labels: LabelList, rows: Rows, separator: str = ",", encoding: str = "utf-8") -> None:
@@ -81,7 +84,7 @@ def test_without_a_list_nothing_is_noted_or_created(next_run: NextRun) -> None:
 
 async def test_an_edited_label_becomes_a_persons(next_run: NextRun) -> None:
     labels = await listed(PHOTOS)
-    assert [*rows_of(labels)[3].values()][:4] == ["train/03.jpg", "apple", "0.50", "labeller"]
+    assert [*rows_of(labels)[3].values()][:4] == ["train/03.jpg", "apple", "0.75", "labeller"]
     assert next_run() == {}
     edit(labels, 3, " LEEK ")
     assert next_run() == {3: "leek"}
@@ -128,6 +131,29 @@ async def test_the_file_survives_a_spreadsheet(next_run: NextRun, separator: str
     assert copies_of(labels) == []
 
 
+@pytest.mark.parametrize("note", ["", "ripe, soft"])
+@pytest.mark.parametrize("first_class", ["pineapple, ananas", "ripe; sweet"])
+async def test_rows_that_excel_has_left_in_one_cell_are_read_and_then_get_semicolons(
+    next_run: NextRun, first_class: str, note: str
+) -> None:
+    classes = (first_class, "pear", "leek")
+    labels = await listed(PHOTOS, classes)
+    cell = f'"{first_class}"' if "," in first_class else first_class
+    text = labels.path.read_text().replace(f"00.jpg,{cell},", "00.jpg,leek,").replace("01.jpg,pear,", f"01.jpg,{cell},")
+    # Excel splits at its own separator, and saves rows of equal length.
+    rows = list(csv.reader(text.splitlines(), delimiter=";"))
+    if note:
+        rows[1].append(note)
+    width = max(map(len, rows))
+    with labels.path.open("w", newline="") as file:
+        csv.writer(file, delimiter=";").writerows(row + [""] * (width - len(row)) for row in rows)
+    assert next_run(PHOTOS, classes) == {0: "leek", 1: first_class}
+    correct_on_page(labels, PHOTOS[2], "pear")
+    assert labels.path.read_text().startswith("file;label;")
+    assert [row["label"] for row in rows_of(labels)[:3]] == ["leek", first_class, "pear"]
+    assert note in labels.path.read_text()
+
+
 async def test_added_columns_stay_with_their_photos(next_run: NextRun) -> None:
     labels = await listed(PHOTOS)
     notes = ['two\nlines, "quoted"', "=B2", "-", " größer ", "", "001"]
@@ -147,7 +173,8 @@ async def test_added_columns_stay_with_their_photos(next_run: NextRun) -> None:
 
 async def test_copies_of_a_photo_keep_their_own_cells_also_without_a_header() -> None:
     labels = await listed([PHOTOS[0], PHOTOS[0]._replace(file="train/copy.jpg")])
-    header, first, second = labels.path.read_text().splitlines()
+    header, *lines = labels.path.read_text().splitlines()
+    first, second = sorted(lines)
     labels.path.write_text(f"{header}\n{second},,copy\n{first},,original\n")
     correct_on_page(labels, PHOTOS[0], "leek")
     assert [line.rpartition(",")[2] for line in labels.path.read_text().splitlines()] == ["", "original", "copy"]
@@ -156,7 +183,7 @@ async def test_copies_of_a_photo_keep_their_own_cells_also_without_a_header() ->
 async def test_text_that_the_new_file_lacks_stays_in_copies_that_nothing_replaces(next_run: NextRun) -> None:
     labels = await listed(PHOTOS)
     versions = []
-    for old, new in (("file,", "Checked on Monday\nfile,"), ("0.50", "unsure")):
+    for old, new in (("file,", "Checked on Monday\nfile,"), ("0.75", "unsure")):
         labels.path.write_text(labels.path.read_text().replace(old, new, 1))
         versions.append(labels.path.read_bytes())
         correct_on_page(labels, PHOTOS[5], "leek")
@@ -169,7 +196,7 @@ async def test_text_that_the_new_file_lacks_stays_in_copies_that_nothing_replace
 
 async def test_replace_all_and_the_word_person_and_added_rows_count(next_run: NextRun) -> None:
     labels = await listed(PHOTOS)
-    labels.path.write_text(labels.path.read_text().replace("pear", "leek").replace("labeller", "person", 1))
+    labels.path.write_text(labels.path.read_text().replace("pear", "leek").replace("1.00,labeller", "1.00,person"))
     assert next_run() == {0: "apple", 1: "leek", 4: "leek"}
     labels.path.write_text("file;label\ntrain\\02.jpg;pear\ntrain/03.jpg;apple\n")
     assert next_run() == {0: "apple", 1: "leek", 2: "pear", 4: "leek"}
@@ -202,6 +229,7 @@ async def test_a_mistake_is_named_and_its_file_is_kept(
     next_run: NextRun, spoil: Callable[[str], str], message: str, hint: str
 ) -> None:
     labels = await listed(PHOTOS)
+    save(labels, rows_of(labels))
     spoilt = spoil(labels.path.read_text())
     labels.path.write_text(spoilt)
     with pytest.raises(LabelListError) as raised:

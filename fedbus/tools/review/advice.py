@@ -1,0 +1,118 @@
+"""Apply ``Teaching`` to a label list: the order of the review, and the guesses after a person's labels."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping
+
+import numpy as np
+
+from fedbus.agents.core.labels.similarity import Indices
+from fedbus.agents.core.labels.teaching import NO_CLASS, Teaching
+from fedbus.agents.core.schemas.photo_labels import Answer
+from fedbus.data.class_names import ClassLookup
+from fedbus.tools.review.messages import Advice
+from fedbus.tools.review.store import Correction, Store
+
+LAST_LABELS = 5
+"""The changes by so many labels are counted. A single label often changes nothing, although the next one does."""
+_RUNNERS_UP = 5
+"""Classes after the labeller's best that the page offers first."""
+_KEPT_GUESSES = 4 * LAST_LABELS
+_Labels = dict[int, int]
+"""Classes by the index of their entry."""
+
+
+class Adviser:
+    """All about a listed run that does not depend on corrections. Get it from ``adviser_of``.
+
+    Attributes:
+        runners_up: for each entry, the labeller's next classes, the likeliest first.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self.listing = store.listing()
+        self.run = store.run()
+        self.entries = store.entries()
+        by_photo = store.answers()
+        answers = [by_photo[entry.photo] for entry in self.entries]
+        self.runners_up = [self._runners_up(answer) for answer in answers]
+        self._teaching = Teaching.of(answers, len(self.run.classes), carries_over=self.run.carries_over)
+        self._lookup = ClassLookup(self.run.classes)
+        self._index_of = {name: index for index, name in enumerate(self.run.classes)}
+        self._own = [self._index_of.get(entry.label or "") for entry in self.entries]
+        self._guesses: dict[frozenset[tuple[int, int]], Indices] = {}
+        """Those of the last calls, by their labels. Later calls compare theirs with them."""
+
+    def class_of(self, correction: Correction) -> str | None:
+        """Return the listed run's name for the class of a correction, or None if the run lacks it."""
+        found = self._lookup.find(correction.label) if correction.label else ()
+        return found[0] if len(found) == 1 else None
+
+    def advice(self, corrections: Mapping[str, Correction], looking_at: str | None = None) -> Advice:
+        """Return what follows from the corrections. The photo at which the person is looking stays in front."""
+        ordered = sorted(corrections.items(), key=lambda pair: pair[1].number)
+        corrected = [(photo, self._index_of[name]) for photo, newest in ordered if (name := self.class_of(newest))]
+        labels = self._labels(dict(corrected))
+        in_front = [index for index, entry in enumerate(self.entries) if entry.photo == looking_at]
+        lesson = self._teaching.after(labels)
+        guesses = list(self._own)
+        changed = None
+        if self._teaching.carries_over:
+            for index, guess in enumerate(lesson.guesses.tolist()):
+                if index not in labels:
+                    guesses[index] = None if guess == NO_CLASS else guess
+            self._keep(labels, lesson.guesses)
+            differs = lesson.guesses != self._guesses_after(self._labels(dict(corrected[:-LAST_LABELS])))
+            changed = np.count_nonzero(np.delete(differs, list(labels)))
+        return Advice(
+            listing=self.listing,
+            order=(*lesson.order(in_front[:1]), *labels),
+            guesses=tuple(guesses),
+            unconfirmed=lesson.unconfirmed,
+            last_labels=min(len(corrected), LAST_LABELS),
+            changed=changed,
+        )
+
+    def labels_of(self, advice: Advice) -> list[str | None]:
+        """Return the names of the guesses."""
+        return [None if guess is None else self.run.classes[guess] for guess in advice.guesses]
+
+    def _labels(self, corrected: Mapping[str, int]) -> _Labels:
+        """Return these classes of photos, and those of the folders."""
+        labels = {}
+        for index, (entry, own) in enumerate(zip(self.entries, self._own, strict=True)):
+            if entry.photo in corrected:
+                labels[index] = corrected[entry.photo]
+            elif entry.given_by == "folder" and own is not None:
+                labels[index] = own
+        return labels
+
+    def _guesses_after(self, labels: _Labels) -> Indices:
+        kept = self._guesses.get(frozenset(labels.items()))
+        guesses = self._teaching.after(labels).guesses if kept is None else kept
+        self._keep(labels, guesses)
+        return guesses
+
+    def _keep(self, labels: _Labels, guesses: Indices) -> None:
+        newest = list(self._guesses.items())[-_KEPT_GUESSES:]
+        self._guesses = dict([*newest, (frozenset(labels.items()), guesses)])
+
+    def _runners_up(self, answer: Answer) -> tuple[str, ...]:
+        ranked = sorted(answer.probabilities, key=lambda pair: pair[1], reverse=True)
+        return tuple(self.run.classes[label] for label, _ in ranked if label != answer.guess)[:_RUNNERS_UP]
+
+
+_latest: dict[str, Adviser] = {}
+"""The adviser of one listing. Comparing all photos takes seconds, and a label must not wait for that."""
+_turn = threading.Lock()
+
+
+def adviser_of(store: Store) -> Adviser:
+    """Return the adviser for the listed run of a locked store."""
+    listing = store.listing()
+    with _turn:
+        if listing not in _latest:
+            _latest.clear()
+            _latest[listing] = Adviser(store)
+        return _latest[listing]
