@@ -106,9 +106,7 @@ class ClientObjects:
 
     async def path(self, ref: Ref) -> Path:
         """Return the path of a file with the object's bytes. Raises the same errors as ``get``."""
-        # The file is named by the digest, which is checked. ``ref.name`` is not, so with it the gateway could make one
-        # cached object pass for another.
-        path = self._folder / f"sha256-{ref.sha256}"
+        path = object_path(self._folder, ref)
         async with self._fetching.setdefault(ref.sha256, asyncio.Lock()):
             if not path.exists() or path.stat().st_size != ref.size:
                 await self._fetch(ref, path)
@@ -201,6 +199,13 @@ class ClientObjects:
 def default_cache() -> Path:
     """Return the default folder of the cache, below ``XDG_CACHE_HOME`` or ``~/.cache``."""
     return cache_folder() / "objects"
+
+
+def object_path(folder: Path, ref: Ref) -> Path:
+    """Return the place of an object in a cache."""
+    # The file is named by the digest, which is checked. ``ref.name`` is not, so with it the gateway could make one
+    # cached object pass for another.
+    return folder / f"sha256-{ref.sha256}"
 
 
 def _move_into_cache(part: Path, path: Path) -> None:

@@ -42,7 +42,7 @@ from fedbus.agents.labeller.providers import (
 )
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.labeller.true_labels import WithTrueLabels
-from fedbus.agents.runtime.heartbeats import is_delayed, report_delay, report_silence
+from fedbus.agents.runtime.heartbeats import SEEN, in_heartbeats, is_delayed, report_delay, report_silence
 from fedbus.agents.runtime.location import TRUTH_FILE, Location
 from fedbus.agents.runtime.metric_values import age_s
 from fedbus.agents.runtime.start_position import find_start_position
@@ -243,16 +243,8 @@ class Labeller:
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
             yield recorded_provider(self._settings.labels_file, self._images, matcher)
         elif spec.provider == "model":
-            matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
-            descriptions = await self._descriptions(started)
-            async with model_labeller(dataset.classes, spec, self._settings, descriptions=descriptions) as labeller:
-                # Users share the cores, so labelling several at once is not faster.
-                yield Provider(
-                    labels_from(labeller.raw_labels, self._images, matcher),
-                    users_at_once=1,
-                    notice=labeller.notice,
-                    min_probability=self._settings.min_probability_of(spec.model),
-                )
+            async with self._model_provider(started, dataset.classes) as provider:
+                yield provider
         else:
             # Report a missing key before the import, which takes seconds on a busy machine. In a thread, it does not
             # stop the heartbeats.
@@ -270,6 +262,27 @@ class Labeller:
                 dataset.classes, spec, self._settings, self._images, command, descriptions=descriptions
             ) as provider:
                 yield provider
+
+    @contextlib.asynccontextmanager
+    async def _model_provider(self, started: RunStarted, classes: Sequence[str]) -> AsyncIterator[Provider]:
+        """Open a model on this machine. Heartbeats count its photos, because their events may come only at the end."""
+        spec = started.config.labelling
+        matcher = LabelMatcher(classes, threshold=self._settings.match_threshold)
+        descriptions = await self._descriptions(started)
+        seen = {started.run: 0}
+
+        def count(photos: int) -> None:
+            seen[started.run] += photos
+
+        async with model_labeller(classes, spec, self._settings, count, descriptions=descriptions) as labeller:
+            with in_heartbeats(SEEN, lambda: seen):
+                # Users share the cores, so labelling several at once is not faster.
+                yield Provider(
+                    labels_from(labeller.raw_labels, self._images, matcher),
+                    users_at_once=1,
+                    notice=labeller.notice,
+                    min_probability=self._settings.min_probability_of(spec.model),
+                )
 
     async def _descriptions(self, started: RunStarted) -> dict[str, str]:
         """Return what the operator has written about the run's classes."""

@@ -100,8 +100,8 @@ class LabellerSettings(BaseSettings):
     )
     min_probability: Annotated[float, Field(ge=0, lt=1), WrapValidator(_probability)] = Field(
         default=0.4,
-        description="probability that an image classifier must give its best class, or SigLIP all classes together; "
-        "other images get no label. "
+        description="probability that an image classifier must give its best class; other images get no label. "
+        "SigLIP compares that class only with the choice of none. "
         f"The default for ConvNeXt-tiny is {CONVNEXT_MIN_PROBABILITY}",
     )
     openai_api_key: SecretStr | None = Field(

@@ -55,6 +55,12 @@ class ZeroShotClassifier:
 
 
 def captions_of(classes: Sequence[str], descriptions: Mapping[str, str]) -> list[str]:
-    """Return a sentence for each class, and then one for each of the ``BROAD_NAMES``."""
+    """Return a sentence for each class, and then one for each of the ``BROAD_NAMES`` that is no class."""
     names = [text.replace("-", " ").rstrip(".") for text in texts_for(classes, descriptions)]
-    return [f"this is a photo of {name}." for name in (*names, *BROAD_NAMES)]
+    nouns = set(map(_without_article, names))
+    broad_names = [name for name in BROAD_NAMES if _without_article(name) not in nouns]
+    return [f"this is a photo of {name}." for name in (*names, *broad_names)]
+
+
+def _without_article(name: str) -> str:
+    return name.lower().removeprefix("a ").removeprefix("an ")

@@ -1,6 +1,7 @@
 """Time the whole command, and the same command after corrections: ``python -m benchmarks.labels.speed CLONES``.
 
 The first time starts with an empty cache of fedbus, so it includes the build. The model must be downloaded already.
+Both sides first run on a few photos, so that their code is compiled and their files are in memory.
 Options that this program does not know go to ``fedbus demo``.
 """
 
@@ -22,6 +23,7 @@ from benchmarks.common import report
 from benchmarks.labels.sets import SETS, Photos
 
 TRAINED, TESTED = 800, 200
+WARM_UP_PHOTOS = 40
 CORRECTIONS = 20
 ROOT = Path(__file__).parents[2]
 
@@ -49,12 +51,24 @@ def correct(path: Path, truth: dict[str, str]) -> None:
 
 
 def seconds_of(words: list[str], folder: Path) -> float:
-    """Run a Python module in a folder that also has the cache, and return its time."""
+    """Run a Python module in a folder that also has the cache, and return its time. The bytecode is beside it."""
     path = os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
     places = {"XDG_CACHE_HOME": str(folder / "cache"), "HF_HOME": HF_HOME, "PYTHONPATH": path}
+    bytecode = {"PYTHONPYCACHEPREFIX": str(folder.parent / "bytecode"), "PYTHONDONTWRITEBYTECODE": ""}
     began = time.monotonic()
-    subprocess.run([sys.executable, "-m", *words], cwd=folder, env=os.environ | places, check=True)
+    subprocess.run([sys.executable, "-m", *words], cwd=folder, env=os.environ | places | bytecode, check=True)
     return time.monotonic() - began
+
+
+def times_in(folder: Path, train: Photos, test: Photos, options: list[str]) -> tuple[float, float, float]:
+    """Return the seconds of the first command, of the one after corrections, and of the plain script."""
+    classes = ",".join(sorted(set(test.values())))
+    demo = ["fedbus", "demo", "--data", "photos", "--classes", classes, *options]
+    truth = lay_out(train, test, folder / "photos")
+    first = seconds_of(demo, folder)
+    correct(folder / "labels" / "photos.csv", truth)
+    again = seconds_of(demo, folder)
+    return first, again, seconds_of(["benchmarks.labels.plain_script", "photos"], folder)
 
 
 def main() -> None:
@@ -64,16 +78,12 @@ def main() -> None:
     arguments, options = parser.parse_known_args()
     if find_spec("sklearn") is None:
         raise SystemExit("The plain script needs scikit-learn. Install it with pip.")
-    train, test = SETS["trash"]._replace(trained=TRAINED, tested=TESTED).photos(arguments.clones)
-    classes = ",".join(sorted(set(test.values())))
-    demo = ["fedbus", "demo", "--data", "photos", "--classes", classes, *options]
+    waste = SETS["trash"]
+    few = waste._replace(trained=WARM_UP_PHOTOS, tested=WARM_UP_PHOTOS).photos(arguments.clones)
+    photos = waste._replace(trained=TRAINED, tested=TESTED).photos(arguments.clones)
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as name:
-        folder = Path(name)
-        truth = lay_out(train, test, folder / "photos")
-        first = seconds_of(demo, folder)
-        correct(folder / "labels" / "photos.csv", truth)
-        again = seconds_of(demo, folder)
-        plain = seconds_of(["benchmarks.labels.plain_script", "photos"], folder)
+        times_in(Path(name, "warm-up"), *few, options)
+        first, again, plain = times_in(Path(name, "timed"), *photos, options)
     report("labels-first-time", ours=first, reference=plain, unit="s", goal="at most 0.5", options=options)
     report("labels-again", ours=again, reference=first, unit="s", goal="at most 0.15", options=options)
 

@@ -159,9 +159,12 @@ def _inboxes(role: str) -> str:
 def _widest(subjects: Iterable[str]) -> list[str]:
     """Leave out the subjects that another one covers. A message that matches two imports would be sent twice."""
     unique = list(dict.fromkeys(subjects))
-    filters = [subject for subject in unique if "*" in subject or ">" in subject]
+    # Comparing each pair by its tokens would delay every start. A filter covers only what begins as it does.
+    starts = {subject: subject.partition("*")[0].partition(">")[0] for subject in unique}
+    filters = {subject: start for subject, start in starts.items() if start != subject}
 
     def is_covered(subject: str) -> bool:
-        return any(covers(other, subject) for other in filters if other != subject)
+        candidates = (other for other, start in filters.items() if subject.startswith(start))
+        return any(covers(other, subject) for other in candidates if other != subject)
 
     return [subject for subject in unique if not is_covered(subject)]

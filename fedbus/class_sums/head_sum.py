@@ -17,6 +17,7 @@ from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, Impossi
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.learning.label_weights import weighs_labels
+from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.rounds.integer_sum import IntegerSum
 from fedbus.agents.core.rounds.round_sum import SumInputs
 from fedbus.agents.core.rounds.server_update import AggregatedModel, StoreResult
@@ -59,6 +60,7 @@ class HeadSum(IntegerSum):
             self._by_user[pending.update.user] = self._checked_parts(pending.update, data)
         super().add(pending, data)
 
+    @one_thread()
     def _checked_parts(self, update: UpdateSubmitted, data: Buffer) -> Parts:
         self._check_size(data)
         head = self._started.head
@@ -72,6 +74,7 @@ class HeadSum(IntegerSum):
         # on the weight of each update.
         return with_limited_weight(parts) if head.trusted else parts
 
+    @one_thread()
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> SolvedHead:
         """Return the next head, which follows from the memory alone. Raise UnusableSumError for an impossible total."""
         if before is None:

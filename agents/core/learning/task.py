@@ -211,12 +211,17 @@ def _class_sums(inputs: TaskInputs, predicted: Predicted, engine: Predictor) -> 
     with_gram = inputs.spec.sums == shape.sums(with_gram=True)
     if features.ndim != 2 or inputs.spec.sums != shape.sums(with_gram=with_gram):
         raise TaskInputError(f"the task asks for {inputs.spec.sums} sums, which do not fit the model's head")
+    # Imported here, because a site with its own code lacks threadpoolctl.
+    from fedbus.agents.core.learning.threads import one_thread
+
     if not inputs.task.weights:
-        return ClassSums.of(features, labels, classes, with_gram=with_gram).integers()
+        with one_thread():
+            return ClassSums.of(features, labels, classes, with_gram=with_gram).integers()
     if problem := weights_problem(inputs.task.weights, len(inputs.task.labels), classes):
         raise TaskInputError(f"the task's {problem}")
     weights = as_matrix(inputs.task.weights, classes)[predicted.chosen]
-    return ClassSums.weighted(features, weights, with_gram=with_gram).integers()
+    with one_thread():
+        return ClassSums.weighted(features, weights, with_gram=with_gram).integers()
 
 
 def encode_upload(result: TaskResult, encoding: str) -> bytes:

@@ -22,6 +22,7 @@ from fedbus.tools.analysis.run_model import fetched_model
 from fedbus.tools.analysis.saved_report import rounds_csv, save_report
 from fedbus.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
 from fedbus.tools.dashboard.pooled_paper import pooled_paper
+from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
 from fedbus.tools.run_control.run_lookup import CONNECT_S, RunUnknownError, find_run
 from fedbus.tools.run_control.run_models import ModelUnknownError
 
@@ -50,7 +51,7 @@ async def write(
             saved = await save_report(bus, run, out=None)
             await asyncio.to_thread(file.write_text, pooled_paper(saved.view).page(), "utf-8")
         elif file.name == "model.zip":
-            async with fetched_model(bus, started, number) as model:
+            async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
                 paths = await asyncio.to_thread(write_model, model, file.parent, (model.main_format,))
             _pack(paths, file)
         elif file.suffix == ".csv":

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -196,11 +196,13 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
     return await _with_data(bus, read, sources.data.partition, sources.artifacts, sources.base_model)
 
 
-async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> StoredSources:
+async def put_sources(
+    bus: EventBus, config: RunConfig, sources: RunSources, *, without_roles: Collection[str] = ()
+) -> StoredSources:
     """Store artifacts and data from local files. ``store_sources`` lists the errors."""
     read = read_sources(config, sources)
     manifest = read.manifest
-    artifacts = await put_artifacts(bus, manifest, sources.artifacts)
+    artifacts = await put_artifacts(bus, manifest, sources.artifacts, without_roles=without_roles)
     return await _with_data(bus, read, sources.partition, artifacts, manifest.files[TRAINABLE].ref)
 
 
@@ -236,10 +238,13 @@ async def _put_for_fit(bus: EventBus, config: RunConfig, sources: RunSources, na
     return await _with_data(bus, read, sources.partition, artifacts, manifest.files[TRAINABLE].ref)
 
 
-async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> Ref:
+async def put_artifacts(
+    bus: EventBus, manifest: AnyManifest, folder: Path, *, without_roles: Collection[str] = ()
+) -> Ref:
     """Store the files of a model, and its manifest, whose reference it returns."""
-    for file in manifest.files.values():
-        await bus.objects.put_file(folder / file.path, file.media_type)
+    for role, file in manifest.files.items():
+        if role not in without_roles:
+            await bus.objects.put_file(folder / file.path, file.media_type)
     return await put_document(bus.objects, manifest)
 
 

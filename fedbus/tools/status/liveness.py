@@ -68,9 +68,9 @@ class Liveness:
             return self.count(CLIENTS)
         return None
 
-    def count(self, key: str) -> int:
-        """Return the sum of a number in the heartbeats of the gateways."""
-        counts = [beat.state.get(key) for beat in self.present(GATEWAY)]
+    def count(self, key: str, role: str | None = GATEWAY) -> int:
+        """Return the sum of a number in the heartbeats of one role, or of all."""
+        counts = [beat.state.get(key) for beat in self.present(role)]
         return sum(count for count in counts if isinstance(count, int))
 
     def seconds_since(self, moment: datetime | None) -> float:

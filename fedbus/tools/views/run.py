@@ -106,6 +106,7 @@ class RunView(RunPhase):
         sequence: the position of the last applied event in the broker's stream.
         last_at: time of the last applied event, at most that of ``run.finished``.
         labelled: when each user's examples were labelled, in that order.
+        photos_seen: how many photos the labellers have seen, if the caller follows their heartbeats.
         base: the score of the base model, from the first evaluation of the run.
         base_halves: its scores on each half of the held-out examples.
         base_evaluation: the event ``model.evaluated`` of round 0, which evaluates only the base model.
@@ -128,6 +129,7 @@ class RunView(RunPhase):
     last_at: datetime | None = None
     labels: LabelsView | None = None
     labelled: dict[str, datetime] = field(default_factory=dict)
+    photos_seen: int = 0
     base: Score | None = None
     base_halves: Halves | None = None
     base_evaluation: ModelEvaluated | None = None

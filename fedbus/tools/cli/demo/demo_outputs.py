@@ -15,12 +15,12 @@ from fedbus.bus.process.outputs import RECEIPT, Output
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import size_text
-from fedbus.tools.analysis.model_export import INFERENCE, check_model_outputs, write_model
+from fedbus.tools.analysis.model_export import check_model_outputs, write_model
 from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.tools.analysis.run_outputs import check_run_outputs
 from fedbus.tools.analysis.summary_recording import record_run
+from fedbus.tools.cli.demo.demo_objects import store_whole_model
 from fedbus.tools.cli.shared.console import console
-from fedbus.tools.cli.shared.progress_bar import busy_with
 from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
 from fedbus.tools.run_control.run_lookup import DATA_FOLDER
 from fedbus.tools.run_control.run_sources import RunSources
@@ -64,9 +64,8 @@ def written_models(view: RunView, *, with_newest: bool = True) -> dict[Path, int
 
 async def export_round(bus: Bus, started: RunStarted, number: int, out: Path, folder: Path) -> list[Path]:
     """Export the model of a round as ONNX into a folder below ``out``, and return the written files."""
-    with busy_with(f"writing {folder / INFERENCE}"):
-        async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
-            return await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
+    async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
+        return await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
 
 
 def keep_for_export(sources: RunSources, data_folder: Path) -> None:
@@ -91,15 +90,17 @@ def keep_for_export(sources: RunSources, data_folder: Path) -> None:
                 target.rmdir()
 
 
-async def record_demo(bus: Bus, view: RunView, path: Path) -> None:
+async def record_demo(bus: Bus, view: RunView, path: Path, artifacts: Path = Path()) -> None:
     """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
     assert view.started is not None
     parameters = view.started.base_model.size // 4  # A parameter is a float32.
     update_size = encoded_size(view.started.config.encoding, parameters)
     size = update_size * sum(round_.submitted for round_ in view.rounds.values())
     is_large = size > MOST_RECORDED_BYTES
-    with busy_with(f"writing {path.name}"):
-        await record_run(bus, view.run, path, include="summary" if is_large else "replay")
+    if is_large:
+        # Such a recording has all files of the model.
+        await store_whole_model(bus, artifacts)
+    await record_run(bus, view.run, path, include="summary" if is_large else "replay")
     if is_large:
         console.print(
             f"{path.name} lacks the updates, which have {size_text(size)} and which only a replay needs",

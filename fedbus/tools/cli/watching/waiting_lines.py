@@ -43,7 +43,8 @@ def waiting_line(view: RunView) -> str:
         return "waiting for its first event"
     # Before the first round, the server labels each user's examples.
     if (round_ is None or round_.phase == "asked") and view.unlabelled_users > 0:
-        return f"labelling: {len(view.labelled)} of {number_of(view.users, 'users', commas=False)}"
+        line = f"labelling: {len(view.labelled)} of {number_of(view.users, 'users', commas=False)}"
+        return f"{line}, {number_of(view.photos_seen, 'photos')} seen" if view.photos_seen else line
     if lines := awaited_helpers(view):
         return "; ".join(lines.values())
     if round_ is None:

@@ -18,6 +18,7 @@ from rich.live import Live
 
 from fedbus.agents.core.schemas.events import Progress, RunFinished
 from fedbus.agents.core.schemas.obstacles import Obstacle
+from fedbus.agents.runtime.heartbeats import SEEN
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -175,7 +176,12 @@ async def _live_news(
         diagnosis.no_client = Obstacle(kind="client", problem=no_client)
         if logs is not None:
             diagnosis.supervise(logs)
-        yield partial(diagnosis.obstacles, display.view)
+
+        async def diagnose() -> list[Obstacle]:
+            display.count_photos(diagnosis.liveness.count(f"{SEEN} {display.view.run}", role=None))
+            return await diagnosis.obstacles(display.view)
+
+        yield diagnose
 
 
 class RunDisplay:
@@ -217,6 +223,12 @@ class RunDisplay:
         """Apply a client's progress. A log mentions it before the first update of a round."""
         self._news_at = time.monotonic()
         self.view.note(progress)
+
+    def count_photos(self, seen: int) -> None:
+        """Take note of how many photos the labellers have seen."""
+        if seen > self.view.photos_seen:
+            self._news_at = time.monotonic()
+            self.view.photos_seen = seen
 
     def show_obstacles(self, obstacles: Sequence[Obstacle]) -> None:
         """Show these obstacles until the next call. A log gets the new ones, and a line when the last fault ends."""

@@ -66,12 +66,15 @@ class GivenLogits:
     ("logits", "expected"),
     [
         ([0, -2, -9], RawLabel("leek", "")),
-        ([-8, -9, -9], RawLabel("leek", "unknown")),
+        ([-8.5, -9, -9], RawLabel("leek", "unknown")),
+        # A vague name fits poorly, but far better than any broad caption.
+        ([-8.5, -12, -11], RawLabel("leek", "")),
+        ([-10, -12, -14], RawLabel("leek", "unknown")),
         ([-4.5, -9, -9], RawLabel("leek", "")),
         ([-5.5, -9, -1], RawLabel("leek", "unknown")),
         ([-2.5, -9, -1], RawLabel("leek", "")),
         # Neither class has 40 %, but both together have.
-        ([-6.1, -6, -9], RawLabel("onion", "")),
+        ([-6.1, -6, -6], RawLabel("onion", "")),
     ],
 )
 def test_only_a_photo_of_no_class_stays_without_a_label(logits, expected):
@@ -79,6 +82,19 @@ def test_only_a_photo_of_no_class_stays_without_a_label(logits, expected):
     assert raw_label == expected
     assert len(raw_label.probabilities) == 2
     assert np.linalg.norm(np.frombuffer(raw_label.embedding, "<f2")) == pytest.approx(1, abs=1e-3)
+
+
+def test_many_unrelated_classes_do_not_add_up_to_a_label():
+    class WithManyClasses(GivenLogits):
+        def embed_texts(self, texts):
+            return np.eye(4, dtype=np.float32)[[0 if "kind" in text else 2 for text in texts]]
+
+    classifier = ZeroShotClassifier(WithManyClasses(), [f"kind {number}" for number in range(30)], 0.4, {})
+    assert [raw_label.failure for raw_label in classifier.classify([[-8, 0, -8], [-5, 0, -8]])] == ["unknown", ""]
+
+
+def test_a_class_does_not_compete_with_its_own_broad_caption():
+    assert sum("person" in caption.lower() for caption in captions_of(("dog", "Person"), {})) == 1
 
 
 def test_the_class_for_everything_else_gets_the_photos_that_fit_no_caption():

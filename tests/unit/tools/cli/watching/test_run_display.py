@@ -129,11 +129,12 @@ async def test_a_log_tells_the_progress_while_no_event_comes(
     def has_told() -> bool:
         nonlocal told
         told += capsys.readouterr().out
-        return "labelling: 1 of 2 users" in told
+        return "labelling: 1 of 2 users, 70 photos seen" in told
 
     with run_display(RUN) as display:
         for at, data in enumerate((run_started(config(users=2)), labelled("u0")), start=1):
             display.add_event(Stored(at, START, new_event(data, source="test")))
+        display.count_photos(70)
         async with background(display.refresh()):
             await wait_for(has_told)
 
