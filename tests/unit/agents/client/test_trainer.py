@@ -50,6 +50,9 @@ class Objects:
     async def get(self, ref: Ref) -> bytes:
         return (await self.path(ref)).read_bytes()
 
+    async def get_large(self, ref: Ref) -> memoryview:
+        return memoryview(await self.get(ref))
+
 
 @pytest.fixture
 def objects(tmp_path: Path) -> Objects:
