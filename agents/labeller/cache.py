@@ -57,6 +57,7 @@ SELECT text, failure, prompt_tokens, completion_tokens, probabilities, embedding
 FROM answers LEFT JOIN probabilities USING (image, model, prompt) LEFT JOIN refusals USING (image, model, prompt)
 WHERE (image, model, prompt) = (?, ?, ?) AND (failure != 'refused' OR refusals.image IS NOT NULL)
 """
+_COUNT_BY_IMAGE = "SELECT image, count(*) FROM answers WHERE model = ? GROUP BY image"
 _DELETE_REFUSED = "DELETE FROM answers WHERE (image, model, prompt) = (?, ?, ?) AND failure = 'refused'"
 _INSERT_REFUSAL = "INSERT OR IGNORE INTO refusals VALUES (?, ?, ?)"
 _INSERT_PROBABILITIES = "INSERT OR IGNORE INTO probabilities VALUES (?, ?, ?, ?, ?)"
@@ -99,6 +100,11 @@ class RawLabelCache:
                     raw_labels[digest] = _raw_label_of(*row)
                     break
         return raw_labels
+
+    def count_by_image(self) -> dict[str, int]:
+        """Return the number of this model's raw labels by image digest, over all prompts."""
+        model, _ = self._key
+        return dict(self._database.execute(_COUNT_BY_IMAGE, (model,)))
 
     def keep(self, raw_labels: Mapping[str, RawLabel]) -> None:
         """Store raw labels in one transaction. They replace refusals, but no other existing ones."""
@@ -155,6 +161,14 @@ def open_cache(
         except sqlite3.Error as error:
             raise _unusable(path, error) from None
         yield cache
+
+
+def answers_by_image(path: Path, model: str) -> dict[str, int]:
+    """Return how many raw labels of a model the cache in ``path`` has for each image digest, over all prompts."""
+    if not path.is_file():
+        return {}
+    with open_cache(path, model=model, prompt="") as cache:
+        return cache.count_by_image()
 
 
 def adopt_store(store: Path, path: Path) -> None:

@@ -15,6 +15,7 @@ from fedbus.artifacts.model_input import ModelInput, input_of
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec
 
 LIBRARY = "https://cdn.jsdelivr.net/npm/@huggingface/transformers@4.3.2"
+_SERVE = "python -m http.server --bind 127.0.0.1"
 WEB_FOLDER = Path("onnx")
 _WEB_GRAPHS = {"fp32": WEB_FOLDER / "model.onnx", "q8": WEB_FOLDER / "model_quantized.onnx"}
 """Where transformers.js looks for the graph, by its name for the type of the weights."""
@@ -72,20 +73,38 @@ def web_usage(manifest: ArtifactManifest) -> str:
         example_code = _photo_code(input_of(manifest))
     return f"""## In a web page
 
-Save this page as `index.html` in this folder, run `python -m http.server --bind 127.0.0.1` there, and open the address
-that it prints. The page loads transformers.js from a CDN, and predicts in the browser.
+Save this page as `index.html` in this folder, run `{_SERVE}` there, and open the address
+that it prints. The page loads transformers.js from a CDN, and predicts in the browser. After another export into this
+folder, reload it. If that export has another kind of model, save the page again.
 
 ```html
 <!doctype html>
 <meta charset="utf-8">
-{field} <output>Loading the model…</output>
+{field} <output>Loading the library transformers.js from the internet…</output>
 <script type="module">
-  import * as transformers from "{LIBRARY}";
-
-  transformers.env.allowLocalModels = true;
-  transformers.env.useBrowserCache = false;
-  const classify = await transformers.pipeline("{task}", "./");
+  const library = "{LIBRARY}";
   const [input, output] = document.querySelectorAll("input, output");
+  function fail(advice, error) {{
+    output.textContent = error ? `${{advice}} (${{error.message}})` : advice;
+    throw error ?? new Error(advice);
+  }}
+
+  if (location.protocol === "file:") {{
+    fail("A page that is opened as a file cannot load the model. Run {_SERVE} in its folder.");
+  }}
+  const transformers = await import(library).catch((error) =>
+    fail("The library transformers.js did not load. Check your internet connection, and reload.", error),
+  );
+  transformers.env.allowLocalModels = true;
+  transformers.env.allowRemoteModels = false;
+  // Ask the server whether a cached file is still current. An unchanged model is not downloaded again.
+  transformers.env.useBrowserCache = false;
+  transformers.env.fetch = (url, options) => fetch(url, {{ cache: "no-cache", ...options }});
+  output.textContent = "Loading the model…";
+  const classify = await transformers.pipeline("{task}", "./").catch((error) =>
+    fail("The model did not load. Keep this page in the exported folder with all its files, and stay online.", error),
+  );
+
   async function answer() {{
 {example_code}
     const [best] = await classify(example);

@@ -34,10 +34,12 @@ function reportParts(): ReportParts {
   const users = embedded('users');
   const photos = embedded('photos');
   const rounds = embedded('rounds');
+  const recording = embedded('recording');
   return {
     measured: users && parseJson(users, UserSummary, 'the accuracy for each user'),
     photos: photos && parseJson(photos, Photos, 'the photos'),
     table: rounds && new Blob([rounds], { type: 'text/csv' }),
+    recording: recording && new TextDecoder().decode(recording),
   };
 }
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RoundStarted, RunFinished, UpdateRejected
 from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.bus.recording.lines import lines_before_objects, object_line
 from fedbus.bus.schemas.values import Ref
 from tests.support.builders import ANY_REF, RUN, Stream, assigned, config, labelled, planned, run_started, submitted
@@ -22,13 +23,16 @@ def user(index: int) -> str:
 
 
 def a_run(
-    *, users: int = 12, rounds: int = 4, finished: bool = True, ditto: float = 0.0
+    *, users: int = 12, rounds: int = 4, finished: bool = True, ditto: float = 0.0, new_head: bool = False
 ) -> tuple[Stream, dict[str, Any]]:
     """Return the events of a run with one slow round, and the details of its evaluations by digest."""
     stream = Stream()
     details: dict[str, Any] = {}
     plain = config(rounds=rounds, users=users)
-    stream.add(run_started(plain.model_copy(update={"training": plain.training.model_copy(update={"ditto": ditto})})))
+    if new_head:
+        plain = plain.model_copy(update={"labelling": LabellingSpec(provider="recorded")})
+    settings = plain.model_copy(update={"training": plain.training.model_copy(update={"ditto": ditto})})
+    stream.add(run_started(settings).model_copy(update={"new_head": new_head}))
     for index in range(users):
         stream.add(labelled(user(index)), after_s=0.01)
     event, event_details = evaluated(0, 0.6)

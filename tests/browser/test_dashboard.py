@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import shlex
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,8 @@ from fedbus.tools.analysis.report.write import render_html
 from tests.browser.conftest import CLIENT
 from tests.browser.runs_to_view import REFUSED, SLOW, SLOWEST, a_run, recording_of
 from tests.support.builders import ANY_REF, RUN, Stream
+from tests.support.exported_models import typed
+from tests.support.small_data import few_held_out
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 AXE = CLIENT / "node_modules" / "axe-core" / "axe.min.js"
@@ -305,6 +308,23 @@ async def test_compared_runs_are_shown_with_their_differences(page: Page) -> Non
     await expect(page.locator("#by-class tbody tr")).to_have_count(4)
 
 
+async def test_a_comparison_leaves_out_the_scores_of_an_untrained_head(chromium: Browser, viewer: Path) -> None:
+    stream, details = a_run(rounds=1)
+    base = {"per_class": [0.0, 1.0], "confusion": [[0, 3], [0, 200]]}
+    updated = {"per_class": [1.0, 0.5], "confusion": [[3, 0], [100, 100]]}
+    scores = {"classes": ["cat", "dog"], "base": base, "updated": updated}
+    details = {digest: content | scores for digest, content in details.items()}
+    with_new_head, _ = a_run(rounds=1, new_head=True)
+    runs = [recording_of(stream, details, "old"), recording_of(with_new_head, details, "new")]
+    path = viewer.with_name("heads.html")
+    path.write_text(render_html(viewer.read_text(), "heads", runs))
+    async with await chromium.new_page() as page:
+        await page.goto(f"{path.as_uri()}#/compare/old/new")
+        rows = page.locator("#by-class tbody tr")
+        await expect(rows.filter(has_text="cat").locator("td")).to_have_text(["0 → 3 of 3", "3 of 3"])
+        await expect(rows.filter(has_text="dog").locator("td")).to_have_text(["50% −50", "50%"])
+
+
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 @pytest.mark.parametrize("width", [360, 1280])
 @pytest.mark.in_ci("360-dark")
@@ -474,3 +494,19 @@ async def test_thousands_of_users_are_shown_and_found(
         await page.keyboard.press(key)
     await expect(page.locator("h1")).to_have_text(re.compile(r"user-\d+"))
     await page.close()
+
+
+async def test_the_export_command_of_a_report_works_as_shown(
+    chromium: Browser, viewer: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("fedbus.tools.analysis.report.write.VIEWER", viewer)
+    out = tmp_path / "runs" / "my shop"
+    simulate = ("simulate", "--users", 2, "--rounds", 1, "--workers", 1, "--held-out", few_held_out(), "-o", out)
+    await asyncio.to_thread(typed, *simulate)
+    async with await chromium.new_page() as page:
+        await page.goto((out / "report.html").as_uri())
+        command = await page.locator("#downloads code", has_text="model export").text_content()
+    assert command == "fedbus model export 'runs/my shop' --round 1 -o model"
+    await asyncio.to_thread(typed, *shlex.split(command)[1:])
+    assert (tmp_path / "model" / "README.md").is_file()

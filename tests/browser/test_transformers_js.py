@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
+import os
 import re
 import subprocess
 import tarfile
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import partial
+from http import HTTPStatus
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from threading import Thread
 
 import pytest
-from playwright.async_api import Browser, Page, Route, expect
-from starlette.applications import Starlette
-from starlette.routing import Mount
-from starlette.staticfiles import StaticFiles
+from playwright.async_api import Browser, Page, expect
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.web import listening, serving
 from fedbus.artifacts.exported.web_files import LIBRARY
 from fedbus.tools.analysis.model_export import DEFAULT_FORMS, write_model
 from fedbus.tools.analysis.run_model import ExportFormat
@@ -52,25 +54,59 @@ def packages(built_once) -> Path:
     return built_once("transformers.js", fill)
 
 
+class Site(ThreadingHTTPServer):
+    """The README's server for an exported folder. It also stands in for the CDN, below ``/npm``.
+
+    Playwright's ``route`` would do that with less code, but turns the browser's cache off.
+    """
+
+    def __init__(self, model: Path, packages: Path) -> None:
+        super().__init__(("127.0.0.1", 0), partial(Files, directory=model))
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.packages = packages
+        self.statuses: dict[str, int] = {}
+        (html,) = re.findall(r"```html\n(.*?)```", (model / "README.md").read_text(), re.DOTALL)
+        (model / "index.html").write_text(html.replace(CDN, self.url))
+
+
+class Files(SimpleHTTPRequestHandler):
+    def do_GET(self) -> None:
+        match = re.fullmatch(r"/npm/(.+@[^/]+)/?(.*)", self.path)
+        if match is None:
+            super().do_GET()
+            return
+        root = self.server.packages / match[1] / "package"
+        if not root.exists():
+            self.send_error(404)
+            return
+        path = root / (match[2] or json.loads((root / "package.json").read_bytes())["jsdelivr"])
+        self.send_response(200)
+        self.send_header("Content-Type", MEDIA_TYPES[path.suffix])
+        self.end_headers()
+        # The library has the CDN's address of onnxruntime.
+        self.wfile.write(path.read_bytes().replace(CDN.encode(), self.server.url.encode()))
+
+    def log_request(self, code: int, *_: object) -> None:
+        self.server.statuses[self.path] = code
+
+
+@asynccontextmanager
+async def opened(chromium: Browser, model: Path, packages: Path) -> AsyncIterator[tuple[Page, Site]]:
+    with Site(model, packages) as site:
+        Thread(target=site.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            async with await chromium.new_page() as page:
+                await page.goto(site.url)
+                yield page, site
+        finally:
+            site.shutdown()
+
+
 @asynccontextmanager
 async def readme_page(chromium: Browser, model: Path, packages: Path) -> AsyncIterator[Page]:
-    (html,) = re.findall(r"```html\n(.*?)```", (model / "README.md").read_text(), re.DOTALL)
-    (model / "index.html").write_text(html)
-
-    async def as_cdn(route: Route) -> None:
-        package, file = re.fullmatch(rf"{CDN}/npm/(.+@[^/]+)/?(.*)", route.request.url).groups()
-        root = packages / package / "package"
-        path = root / (file or json.loads((root / "package.json").read_bytes())["jsdelivr"])
-        await route.fulfill(path=path, content_type=MEDIA_TYPES[path.suffix])
-
-    app = Starlette(routes=[Mount("/", StaticFiles(directory=model, html=True))])
-    with listening("127.0.0.1", 0, hint="") as listener:
-        async with serving(app, listener, stop=asyncio.Event()), await chromium.new_context() as context:
-            await context.route(lambda url: not url.startswith("http://127.0.0.1:"), as_cdn)
-            page = await context.new_page()
-            await page.goto(listener.url)
-            await expect(page.locator("output")).to_have_text("Ready.")
-            yield page
+    async with opened(chromium, model, packages) as (page, _):
+        await expect(page.locator("output")).to_have_text("Ready.")
+        yield page
 
 
 async def assert_shows(page: Page, expected: dict[str, str]) -> None:
@@ -116,3 +152,47 @@ async def test_texts(forms, chromium: Browser, packages: Path, built_once, tmp_p
             await page.locator("input").fill(text)
             await page.locator("input").press("Enter")
             await assert_shows(page, row)
+
+
+async def test_a_reload_answers_with_a_later_export_and_keeps_an_unchanged_model(
+    chromium: Browser, packages: Path, tmp_path: Path
+) -> None:
+    folder = tmp_path / "model"
+    photo = tmp_path / "photos" / "0.png"
+    save(picture(0, (28, 28)), photo)
+    first = model_of(DEFAULT_ARTIFACTS)
+    write_model(first, folder, INT8, bases=(DEFAULT_ARTIFACTS,))
+    # The older a file is, the longer a browser trusts its copy.
+    for file in folder.rglob("*"):
+        os.utime(file, (0, time.time() - 86_400))
+
+    async with opened(chromium, folder, packages) as (page, site):
+
+        async def class_after_reload() -> str:
+            (expected,) = predicted(folder, photo.parent)
+            await page.reload()
+            await expect(page.locator("output")).to_have_text("Ready.")
+            await page.locator("input").set_input_files(photo)
+            await assert_shows(page, expected)
+            return expected["class"]
+
+        await expect(page.locator("output")).to_have_text("Ready.")
+        before = await class_after_reload()
+        assert site.statuses["/onnx/model_quantized.onnx"] == HTTPStatus.NOT_MODIFIED
+        later = replace(first, weights=first.weights | {"classifier.weight": -first.weights["classifier.weight"]})
+        write_model(later, folder, INT8, bases=(DEFAULT_ARTIFACTS,))
+        assert await class_after_reload() != before
+
+
+async def test_the_page_says_why_it_cannot_start(chromium: Browser, packages: Path, tmp_path: Path) -> None:
+    folder = tmp_path / "model"
+    write_model(model_of(DEFAULT_ARTIFACTS), folder, INT8, bases=(DEFAULT_ARTIFACTS,))
+    (folder / "onnx" / "model_quantized.onnx").unlink()
+    async with opened(chromium, folder, packages) as (page, site):
+        output = page.locator("output")
+        await expect(output).to_contain_text(re.compile("Keep this page in the exported folder.*model_quantized.onnx"))
+        site.packages = tmp_path / "nothing"
+        await page.reload()
+        await expect(output).to_contain_text("transformers.js did not load. Check your internet connection")
+        await page.goto((folder / "index.html").as_uri())
+        await expect(output).to_contain_text("as a file cannot load the model. Run python -m http.server")

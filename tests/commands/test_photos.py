@@ -74,6 +74,7 @@ async def test_a_run_starts_again_with_labels_from_after_its_interruption(shell:
             store.correct(photo_id(pixels), users.classes[0])
     said = await shell.run(*command, **cache)
     assert "starting this run again" in said
+    assert "answers for 12 of the users' 12 photos came from its cache" in said
     events = (event.data for event in fedbus.load_recording(shell.folder / "shown" / RECORDING).events())
     assert sum(event.by_person for event in events if isinstance(event, ImagesLabelled)) == 5
 

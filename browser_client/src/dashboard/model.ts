@@ -57,7 +57,12 @@ export interface ReportParts {
   readonly photos?: Photos | undefined;
   /** The rounds as CSV. */
   readonly table?: Blob | undefined;
+  /** The path of the run's recording or of its folder, quoted for the shell in which the report was written. */
+  readonly recording?: string | undefined;
 }
+
+/** Return how a command names a run. After a demo, only its recording is left. */
+export const inCommands = (run: OpenRun): string => run.recording ?? run.playback.run;
 
 /** A run that is open in the dashboard. `feed` receives its events from the gateway. It is null for a file's run. */
 export interface OpenRun extends ReportParts {

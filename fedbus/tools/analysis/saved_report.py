@@ -91,6 +91,7 @@ async def save_report(
     users: UserResults | None = None,
     photos: bool = False,
     with_held_out: bool = True,
+    recording: Path | None = None,
 ) -> SavedReport:
     """Build the report of a run, and write it into ``out``. Print nothing.
 
@@ -101,6 +102,7 @@ async def save_report(
         users: the accuracy for each user, if the events do not suffice for it.
         photos: write some of the users' photos beside report.html, which shows them, if the run has images.
         with_held_out: these may also be held-out photos.
+        recording: the run's recording or its folder, which the commands in report.html then name.
 
     Raises:
         OutputTakenError: the report would replace a foreign or an edited file. Nothing has changed then.
@@ -136,7 +138,7 @@ async def save_report(
             runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
         # The page needs the users' accuracies only if the caller has measured them. It derives others from the events.
         measured = result.user_results if is_measured else None
-        page = html_file(result.run, runs, measured, shown_photos, rounds_csv(view))
+        page = html_file(result.run, runs, measured, shown_photos, rounds_csv(view), recording=recording)
         coefficients = coefficient_files(view.fit_result) if view.fit_result else {}
         paths = replace_report(out, coefficients | json_file(result) | page)
     of_result = view.result_details if earlier_result(view) else details

@@ -4,12 +4,13 @@ import { verdictOn } from '../../runs/chance';
 import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/class_measures';
 import type { ClassMeasure } from '../../runs/criterion';
 import { type ClassResults, displayName } from '../../runs/details';
+import { shownModel } from '../../runs/result';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { MEASURES } from '../../schemas/generated/measures';
 import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { capital, changeText, formatPoints, NONE, percent } from '../format';
 import type { Loadable } from '../loading';
-import { metricBy } from '../metric';
+import { type Metric, metricBy } from '../metric';
 import { MAX_CLASSES } from '../parts/class_measures';
 import { Card } from '../parts/elements';
 import { useFirstRows } from '../parts/tables';
@@ -31,7 +32,11 @@ export function ByClass({ names, runs, measure }: Compared & { measure: ClassMea
   const cell = (name: string, runIndex: number): ComponentChildren => {
     const before = base[runIndex]!.find((measured) => measured.name === name);
     const after = latest[runIndex]!.find((measured) => measured.name === name);
-    return before && after ? changeCell(before, after, measure) : NONE;
+    const { view } = runs[runIndex]!.playback;
+    if (!before || !after) return NONE;
+    if (!view.has.untrained_base) return changeCell(before, after, measure);
+    // An untrained head only guesses, so neither its score nor a gain over it means anything.
+    return shownModel(view) === undefined ? NONE : valueText(after, measure);
   };
   return (
     <Card title={title} id="by-class">
@@ -51,21 +56,31 @@ function classesIn({ value, isLoading }: Loadable<ClassResults>, model: 'base' |
   return value === null || isLoading ? [] : measuredClasses(value, model);
 }
 
+/** Return the formats of a measure that is a plain number, or null for a percentage. */
+const plainMetricOf = (measure: ClassMeasure | null): Metric | null =>
+  measure !== null && MEASURES[measure].unit === 'plain' ? metricBy(measure, DEFAULT_KIND) : null;
+
+/** Format a class's value. A percentage of a few examples would mislead, so count the right ones instead. */
+function valueText(measured: MeasuredClass, measure: ClassMeasure | null): string {
+  const value = measured[measure ?? 'recall'];
+  const { examples } = measured;
+  if (value === null) return NONE;
+  if (measure === null && examples < FEW_CLASS_EXAMPLES) return `${Math.round(value * examples)} of ${examples}`;
+  return plainMetricOf(measure)?.text(value) ?? percent(value);
+}
+
 /** Show a class's value with the run's result, and its change since the base model. */
 function changeCell(base: MeasuredClass, latest: MeasuredClass, measure: ClassMeasure | null): ComponentChildren {
   const before = base[measure ?? 'recall'];
   const after = latest[measure ?? 'recall'];
   if (before === null || after === null) return NONE;
   const { examples } = latest;
-  // A percentage of a few examples would mislead, so count the right ones instead: "0 → 2 of 2".
   if (measure === null && examples < FEW_CLASS_EXAMPLES) return changeText(before, after, examples);
   const gained = after - before;
-  const isPercentage = measure === null || MEASURES[measure].unit !== 'plain';
-  // A measure that is a plain number brings its own formats for a value and for a change.
-  const plainMetric = isPercentage ? null : metricBy(measure, DEFAULT_KIND);
+  const plainMetric = plainMetricOf(measure);
   return (
     <>
-      {plainMetric ? plainMetric.text(after) : percent(after)}{' '}
+      {valueText(latest, measure)}{' '}
       <small data-tone={verdictOn('share', before, after, examples)}>
         {plainMetric ? plainMetric.change(gained) : formatPoints(100 * gained)}
       </small>

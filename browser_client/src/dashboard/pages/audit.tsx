@@ -10,7 +10,7 @@ import { Audit, type AuditColumn } from '../../schemas/generated/audit';
 import { useModel, useRunName } from '../context';
 import { asSentence, capital, toDecimals } from '../format';
 import { useLoaded } from '../loading';
-import type { OpenRun } from '../model';
+import { inCommands, type OpenRun } from '../model';
 import { Banner, Card, Chip, ExternalText, Link } from '../parts/elements';
 import { Heading, Notice } from '../parts/heading';
 import { ImageCanvas } from '../parts/image_canvas';
@@ -47,7 +47,7 @@ export function AuditLink({ run, round, user }: AuditProps): JSX.Element | null 
 const Command = ({ run, round, user }: AuditProps): JSX.Element => (
   <>
     To see what this update reveals, run{' '}
-    <code>{`fedbus audit-privacy ${run.playback.run} --user ${user} --round ${round}`}</code>.
+    <code>{`fedbus audit-privacy ${inCommands(run)} --user ${user} --round ${round}`}</code>.
   </>
 );
 

@@ -5,7 +5,7 @@ import { newestRound, resultRound } from '../../runs/result';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
 import { asSentence } from '../format';
-import type { OpenRun } from '../model';
+import { inCommands, type OpenRun } from '../model';
 import { roundName } from '../run_texts';
 import { saveFile } from '../save_file';
 import { wordingOf } from '../wording';
@@ -58,6 +58,9 @@ export function ModelDownload({ run }: { run: OpenRun }): JSX.Element | null {
   );
 }
 
+const WITHOUT_PATH = 'If no running fedbus has this run, give the path of its recording instead of its name.';
+const WITH_PATH = 'Type commands in the folder in which you started fedbus.';
+
 export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
   const { round, isServed, mayTrain, hasModel, busy, problem, save } = useDownloads(run);
@@ -85,7 +88,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
       <p class="lead">
         {hasModel && (
           <>
-            <code>{`fedbus model export ${view.run} --round ${round} -o model`}</code> writes the{' '}
+            <code>{`fedbus model export ${inCommands(run)} --round ${round} -o model`}</code> writes the{' '}
             {wording.exported(round)}.{' '}
           </>
         )}
@@ -94,7 +97,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
             <code>fedbus report {view.run}</code> writes a report, which offers the table.{' '}
           </>
         )}
-        {run.feed === null && 'If no running fedbus has this run, give the path of its recording instead of its name.'}
+        {run.feed === null && (run.recording === undefined ? WITHOUT_PATH : WITH_PATH)}
       </p>
     </Card>
   );

@@ -15,7 +15,7 @@ import { type Correction, type Photo, Photos } from '../../schemas/generated/pho
 import { useModel, useRunName } from '../context';
 import { asSentence, counted, quantity } from '../format';
 import { useLoaded } from '../loading';
-import type { OpenRun } from '../model';
+import { inCommands, type OpenRun } from '../model';
 import { useManifest } from '../run_objects';
 import { Card, ExternalText, Link } from './elements';
 import { WrongLabel } from './gallery';
@@ -79,7 +79,7 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
       No photos are shown.{' '}
       {photos === null && run.feed === null ? (
         <>
-          <code>fedbus report {view.run} --photos</code> writes a report with photos and their predictions.
+          <code>fedbus report {inCommands(run)} --photos</code> writes a report with photos and their predictions.
         </>
       ) : (
         asSentence(photos?.missing ?? (problem || "this token does not allow viewing users' data"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import os
 from collections.abc import Mapping, Sequence
 from html import escape
 from pathlib import Path
@@ -11,6 +12,7 @@ from pathlib import Path
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.bus.process.outputs import Output
 from fedbus.bus.process.private import private_folder
+from fedbus.bus.process.systems import shell_word
 from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.photo_files import PHOTO_FOLDER, with_files
 from fedbus.tools.views.photos import Photos
@@ -60,6 +62,7 @@ def html_file(
     photos: Photos | None = None,
     table: bytes = b"",
     site: str = "",
+    recording: Path | None = None,
 ) -> dict[str, bytes]:
     """Return the photos and then report.html by their names, or no file if the browser client is not built.
 
@@ -69,13 +72,14 @@ def html_file(
         photos: the photos of the first run.
         table: the first run's rounds as CSV, which the page offers for download.
         site: the site whose report this is, if any. Its recording lacks the events of the other sites.
+        recording: the first run's recording or its folder, if there is one. The page's commands name it.
     """
     if not VIEWER.is_file():
         return {}
     photo_files: dict[str, bytes] = {}
     if photos is not None:
         photos, photo_files = with_files(photos)
-    page = render_html(VIEWER.read_text(encoding="utf-8"), title, runs, measured, photos, table, site)
+    page = render_html(VIEWER.read_text(encoding="utf-8"), title, runs, measured, photos, table, site, recording)
     return photo_files | {REPORT_HTML: page.encode()}
 
 
@@ -87,6 +91,7 @@ def render_html(
     photos: Photos | None = None,
     table: bytes = b"",
     site: str = "",
+    recording: Path | None = None,
 ) -> str:
     """Return the viewer's HTML with the data embedded as script elements, which the page finds by their types.
 
@@ -101,8 +106,19 @@ def render_html(
         parts.append(("fedbus-rounds", table))
     if site:
         parts.append(("fedbus-site", site.encode()))
+    if recording is not None:
+        parts.append(("fedbus-recording", os.fsencode(shell_word(_from_working_directory(recording)))))
     data = "\n".join(
         f'<script type="application/{kind}">{base64.b64encode(part).decode()}</script>' for kind, part in parts
     )
     titled = viewer.replace("<title>fedbus</title>", f"<title>{escape(title)} – fedbus</title>", 1)
     return titled.replace(_RUNS_MARK, data, 1)
+
+
+def _from_working_directory(path: Path) -> str:
+    """Return a relative path, because people share reports, and an absolute one may have their name."""
+    try:
+        return os.path.relpath(path.resolve())
+    except ValueError:
+        # On Windows, no relative path leads to another drive.
+        return str(path)

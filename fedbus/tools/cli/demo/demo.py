@@ -34,6 +34,7 @@ from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import PreparationError
 from fedbus.tools.analysis.saved_report import save_report
+from fedbus.tools.cli.demo.cached_labels import EarlierLabels, users_photos
 from fedbus.tools.cli.demo.demo_folder import (
     LOG_FOLDER,
     STATE_FOLDER,
@@ -168,6 +169,7 @@ def demo(
             if model and labelling.provider == _REMOTE_LABELLER:
                 during_labels.enter_context(computing_features(prepared.files))
 
+        earlier_labels = EarlierLabels(labelling)
         ahead = until_start.enter_context(_labelling_ahead(request, labelling))
         with ExitStack() as during_labels:
             prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
@@ -199,6 +201,8 @@ def demo(
                 soft_wrap=True,
             )
             raise typer.Exit(INTERRUPTED)
+        if status == "completed" and (reused := earlier_labels.in_words(users_photos(config, sources))):
+            _print(reused)
     if status != "completed":
         raise typer.Exit(1)
 
@@ -269,7 +273,7 @@ async def _demo(
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
             await record_demo(bus, display.view, out / RECORDING)
             await asyncio.to_thread(keep_for_export, sources, out / DATA_FOLDER)
-            saved = await save_report(bus, run, out, clients=mix, photos=True)
+            saved = await save_report(bus, run, out, clients=mix, photos=True, recording=out)
             # Each export of a pretrained model repeats its large frozen layers, so the main job writes only one. The
             # recording has the trained layers of every round.
             is_main_job = is_pretrained and saved.report.agreement is not None and saved.view.has.user_figures

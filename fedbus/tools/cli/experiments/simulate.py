@@ -253,7 +253,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
         async with fetched_model(bus, simulated.started, None) as model:
             paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))
             exported = describe_result(model)
-    await make_report(bus, run, out, users=await _held_back_results(simulated, workers))
+    await make_report(bus, run, out, users=await _held_back_results(simulated, workers), recording=out)
     if norms := _norms_to_clip(simulated):
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
     console.print(f"simulated in {simulated.time_shares}", soft_wrap=True)

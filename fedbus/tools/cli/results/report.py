@@ -38,7 +38,7 @@ from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.console import console, print_warnings
 from fedbus.tools.cli.shared.listed_labels import listed_labels
-from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run
+from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run, recording_path
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.run_lookup import RunSource
 from fedbus.tools.views.doubts import advice_on_rounds
@@ -74,7 +74,8 @@ async def report(
             await stack.enter_async_context(opened_run(name, command="report")) for name in (run, *(compare or ()))
         ]
         name = first.started.run
-        await make_report(first.bus, name, out or Path("runs") / name, others=compared, photos=photos)
+        folder = out or Path("runs") / name
+        await make_report(first.bus, name, folder, others=compared, photos=photos, recording=recording_path(run))
 
 
 async def make_report(
@@ -85,9 +86,10 @@ async def make_report(
     others: Sequence[RunSource] = (),
     users: UserResults | None = None,
     photos: bool = False,
+    recording: Path | None = None,
 ) -> None:
     """Call ``save_report``, and print the run's summary and the paths of the files."""
-    saved = await save_report(bus, run, out, others=others, users=users, photos=photos)
+    saved = await save_report(bus, run, out, others=others, users=users, photos=photos, recording=recording)
     about_labels = await listed_labels(bus, saved.view.started) if saved.view.started else []
     if saved.view.has.coefficients:
         _print_fit(saved)
