@@ -50,6 +50,19 @@ def other_lists(labels: LabelList) -> list[LabelList]:
     return [LabelList(path.with_suffix(".csv")) for path in sorted(stores, key=os.path.getmtime)]
 
 
+def _all_sides(store: Store) -> list[Side]:
+    return [side for sides in store.sides().values() for side in sides]
+
+
+def _has_labels(labels: LabelList, store: Store, classes: Sequence[str], note: Note) -> bool:
+    """Return whether a list has a person's labels, also in its CSV file. It may be about other photos."""
+    try:
+        labels.take_in_edits(store, lambda line: None, classes)
+    except LabelListError as error:
+        note(f"the edits of another list are not used: {error.message}")
+    return bool(store.corrections())
+
+
 class KnownPhotos:
     """What the label lists know about the photos of a folder. A photo is named by its ``content``, as are its copies.
 
@@ -67,21 +80,25 @@ class KnownPhotos:
         self._sketches: dict[Form, dict[str, Sketch | None]] = defaultdict(dict)
         self.content = _contents(photos, progress)
         self._by_content = {self.content[photo.name]: photo for photo in photos}
+        self._seen: set[str] = set()
+        """The photos of this folder's earlier runs, which have already been sought in lists without sides."""
         self.is_held_out: dict[str, bool] = {}
         self.reviewed: set[str] = set()
 
     def read_lists(self, classes: Sequence[str], note: Note) -> None:
-        """Fill ``is_held_out`` and ``reviewed``. Raise LabelListError if the folder's own list cannot be used."""
-        for labels in other_lists(self._labels):
-            # ``corrections_for`` reports a mistake in a list that has labels for these photos.
-            with suppress(LabelListError), labels.opened() as store:
-                if self._read(store, is_own=False):
-                    labels.update_file(store, note, classes)
-                    self._read(store, is_own=False)
-        if self._labels.exists():
+        """Fill ``is_held_out`` and ``reviewed``. Raise LabelListError if a list of these photos cannot be used."""
+        own = [self._labels] if self._labels.exists() else []
+        if own:
             with self._labels.opened() as store:
-                self._labels.update_file(store, note, classes)
-                self._read(store, is_own=True)
+                self._seen = {side.content for side in _all_sides(store)}
+        for labels in [*other_lists(self._labels), *own]:
+            with labels.opened() as store:
+                sides = _all_sides(store)
+                if labels in own or any(side.content in self._by_content for side in sides):
+                    labels.update_file(store, note, classes)
+                    self._read(store, sides)
+                elif _has_labels(labels, store, classes, note) and self._shows_these_photos(store, sides):
+                    self._read(store, sides)
 
     def remember(self, training: Iterable[ImageSource], held_out: Iterable[ImageSource]) -> None:
         """Store the sides of a run's photos for later runs."""
@@ -91,31 +108,31 @@ class KnownPhotos:
         with suppress(LabelListError), self._labels.opened() as store, store.locked():
             store.add_sides(self._seed, sides)
 
-    def _read(self, store: Store, *, is_own: bool) -> bool:
-        """Add what a list knows, and return whether it is about these photos."""
-        by_seed = store.sides()
-        all_sides = [side for sides in by_seed.values() for side in sides]
-        labelled = store.corrections().keys()
-        shares_files = any(side.content in self._by_content for side in all_sides)
-        # Without sides, only the pictures can tell. That takes time, which labels are worth.
-        if not (is_own or shares_files or (labelled and not all_sides)):
-            return False
-        found = self._find(store, labelled, all_sides)
-        self.reviewed.update(found.values())
-        if not all_sides and (is_own or found):
+    def _shows_these_photos(self, store: Store, sides: Sequence[Side]) -> bool:
+        """Return whether a list has labels for these photos, although it knows none of their files.
+
+        They may have been saved again under their names. A list without sides never knew any files.
+        """
+        return bool(self._find(store, store.corrections(), sides, searches=not sides))
+
+    def _read(self, store: Store, all_sides: Sequence[Side]) -> None:
+        """Add what a list knows."""
+        self.reviewed.update(self._find(store, store.corrections(), all_sides).values())
+        if not all_sides:
             # Such a list still has the training photos of its run.
             trained = self._find(store, {entry.photo for entry in store.entries()}, all_sides)
             self.is_held_out |= dict.fromkeys(trained.values(), False)
 
-        sides = by_seed.get(self._seed, [])
+        sides = store.sides().get(self._seed, [])
         for side in sides:
             # A file that was edited, perhaps only in its metadata, still has its name.
             if side.content not in self._by_content and side.file in self.content:
                 self.is_held_out[self.content[side.file]] = side.is_held_out
         self.is_held_out |= {side.content: side.is_held_out for side in sides if side.content in self._by_content}
-        return shares_files or bool(found)
 
-    def _find(self, store: Store, listed: Iterable[str], sides: Sequence[Side]) -> dict[str, str]:
+    def _find(
+        self, store: Store, listed: Iterable[str], sides: Sequence[Side], *, searches: bool = True
+    ) -> dict[str, str]:
         """Return the content of each listed photo that is here.
 
         Decoding is slow. So a photo is first sought in the files that have or had its path, and only then in new files.
@@ -132,7 +149,9 @@ class KnownPhotos:
                 found |= recognise({photo: thumbnail}, partial(self._sketches_of, at_path[files.get(photo, "")]))
                 if photo not in found:
                     missing[photo] = thumbnail
-        known = {side.content for side in sides}
+        if not searches:
+            return found
+        known = {side.content for side in sides} or self._seen
         new = [photo for content, photo in self._by_content.items() if content not in known]
         return found | recognise(missing, partial(self._sketches_of, new))
 

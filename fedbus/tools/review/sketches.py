@@ -21,6 +21,8 @@ Sketch = NDArray[np.float32]
 _MOST_SIDE = 12
 _LEAST_SHRINKING = 4
 """A sketch is at least so many times smaller than a thumbnail, which evens out the noise of JPEG."""
+_SMALL_SIDE = 128
+"""Only in smaller thumbnails does JPEG change a sketch, so only these are worth the time to encode."""
 _MOST_DIFFERENCE = 2.5
 """Largest root mean square difference between two sketches of one photo, of 255."""
 _RIVAL_FACTOR = 2.0
@@ -38,7 +40,10 @@ class Form(NamedTuple):
 
 def sketch_of(photo: Image.Image, form: Form) -> Sketch:
     """Return the sketch of a photo. A thumbnail has lost detail and colour, so the photo first loses the same."""
-    return _shrunk(as_jpeg(photo.resize(form.size, Image.Resampling.BILINEAR).convert(form.mode)))
+    thumbnail = photo.resize(form.size, Image.Resampling.BILINEAR).convert(form.mode)
+    if min(form.size) < _SMALL_SIDE:
+        thumbnail = Image.open(io.BytesIO(as_jpeg(thumbnail)))
+    return _shrunk(thumbnail)
 
 
 def recognise(thumbnails: Mapping[str, bytes], sketches: Callable[[Form], Mapping[str, Sketch]]) -> dict[str, str]:
@@ -46,7 +51,7 @@ def recognise(thumbnails: Mapping[str, bytes], sketches: Callable[[Form], Mappin
     by_form: dict[Form, dict[str, Sketch]] = defaultdict(dict)
     for name, jpeg in thumbnails.items():
         image = Image.open(io.BytesIO(jpeg))
-        by_form[Form(image.size, image.mode)][name] = _shrunk(jpeg)
+        by_form[Form(image.size, image.mode)][name] = _shrunk(image)
     found: dict[str, str] = {}
     for form, wanted in by_form.items():
         if photos := sketches(form):
@@ -71,8 +76,7 @@ def _clear_matches(wanted: Mapping[str, Sketch], photos: Mapping[str, Sketch]) -
     return found
 
 
-def _shrunk(jpeg: bytes) -> Sketch:
-    image = Image.open(io.BytesIO(jpeg))
+def _shrunk(image: Image.Image) -> Sketch:
     side = min(_MOST_SIDE, max(1, min(image.size) // _LEAST_SHRINKING))
     # Values around 0 keep the sums of their products exact in float32.
     return np.asarray(image.resize((side, side), Image.Resampling.BILINEAR), np.float32).ravel() - 128

@@ -116,8 +116,10 @@ class Division:
             return beside
         beside = [photo for photo in beside if _has_image_suffix(photo)]
         inside = self._contents([*training, *evaluated])
-        copies = set(find_held_out_copies(evaluated, beside, LARGE_PHOTOS, self.progress))
-        copies |= {photo.name for photo in beside if self.known.content[photo.name] in inside}
+        copies = {photo.name for photo in beside if self.known.content[photo.name] in inside}
+        # Only namesakes are worth decoding. The preparation finds other copies, and leaves out their test photos.
+        if namesakes := _named_like(beside, evaluated):
+            copies.update(find_held_out_copies(_named_like(evaluated, beside), namesakes, LARGE_PHOTOS, self.progress))
         if copies:
             left_out = [photo for photo in beside if photo.name in copies]
             self.note(f"copies of photos in the folders for training and testing are not used: {_named(left_out)}")
@@ -228,6 +230,12 @@ def _groups(photos: Photos, content: Mapping[str, str]) -> list[Photos]:
     for photo in photos:
         groups[(photo.user,) if are_users_whole and photo.user else content[photo.name]].append(photo)
     return list(groups.values())
+
+
+def _named_like(photos: Photos, others: Photos) -> Photos:
+    """Return the photos whose file names, without their endings, are among those of the others."""
+    stems = {PurePosixPath(photo.name).stem for photo in others}
+    return [photo for photo in photos if PurePosixPath(photo.name).stem in stems]
 
 
 def _has_many_users(photos: Photos) -> bool:

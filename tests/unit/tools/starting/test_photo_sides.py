@@ -15,6 +15,7 @@ from fedbus.data.dataset import Dataset
 from fedbus.data.partition import including_own
 from fedbus.data.preparing.options import Preparation
 from fedbus.tools.review.corrections import corrections_for
+from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.photos import photo_id
 from fedbus.tools.review.settings import ReviewSettings
@@ -109,9 +110,13 @@ def test_without_a_list_the_content_decides(shop: Path, out: Path) -> None:
 @pytest.mark.parametrize("samples", [False, True], ids=["demo", "scenario"])
 async def test_a_list_without_sides_keeps_its_photos_in_the_training(shop: Path, out: Path, samples: bool) -> None:
     first = Run(shop, out, seed=1)
-    labels = await first.review(10)
-    with closing(sqlite3.connect(LabelList.of_folder(NAME).store_path)) as database:
+    await first.review(0)
+    old = LabelList.of_folder(NAME)
+    with closing(sqlite3.connect(old.store_path)) as database:
         database.execute("DROP TABLE sides")
+    # No command has taken in these confirmations yet.
+    old.path.write_bytes(old.path.read_bytes().replace(b",labeller,", b",person,"))
+    labels = {photo: CLASSES[number % len(CLASSES)] for number, photo in enumerate(first.trained)}
     store = rearrange(shop)
     later = Run(own_photos(store, JobSize(None))[0] if samples else store, out)
     assert (later.held_out, later.labels) == (first.held_out, labels)
@@ -139,6 +144,16 @@ async def test_a_photo_that_was_renamed_and_saved_again_keeps_its_label(shop: Pa
     assert len(Run(shop, out).labels) == 28
 
 
+async def test_a_larger_copy_of_the_folder_has_the_same_sides_and_labels(shop: Path, out: Path) -> None:
+    first = Run(shop, out)
+    await first.review(28)
+    large = shop.with_name("large")
+    large.mkdir()
+    for path in shop.iterdir():
+        Image.open(path).resize((64, 64)).save(large / path.name)
+    assert len(Run(large, out).labels) == 28
+
+
 async def test_folders_of_one_name_keep_their_own_sides_and_labels(shop: Path, out: Path, tmp_path: Path) -> None:
     other = tmp_path / "other" / NAME
     write(other, range(100, 135))
@@ -163,6 +178,16 @@ async def test_the_newer_label_counts_after_a_folder_got_its_name_back(shop: Pat
         labels.correct(withdrawn, None)
     assert Run(store, out).labels == {changed: "pear", kept: "leek"}
     assert Run(store.rename(shop), out).labels == {changed: "pear", kept: "leek"}
+
+
+async def test_a_mistake_in_a_list_stops_only_the_runs_of_its_photos(shop: Path, out: Path, tmp_path: Path) -> None:
+    await Run(shop, out).review(0)
+    table = LabelList.of_folder(NAME).path
+    table.write_bytes(table.read_bytes().replace(b".png,apple,", b".png,aple,"))
+    write(tmp_path / "other", range(100, 110))
+    assert Run(tmp_path / "other", out).labels == {}
+    with pytest.raises(LabelListError, match="aple"):
+        Run(shop.rename(shop.with_name("store")), out)
 
 
 def test_a_database_of_the_person_is_left_alone(shop: Path, out: Path) -> None:
@@ -201,6 +226,8 @@ def test_photos_beside_the_parts_are_trained_on(
 def test_copies_beside_the_parts_do_not_displace_the_test_set(tmp_path: Path, out: Path) -> None:
     for folder, numbers in {"train": range(10), "test": range(10, 15), "originals": range(16)}.items():
         write(tmp_path / NAME / folder, numbers)
+    for path in (tmp_path / NAME / "originals").glob("1?.png"):
+        Image.open(path).resize((64, 64)).save(path)
     run = Run(tmp_path / NAME, out)
     assert (len(run.trained), len(run.held_out)) == (11, 5)
     assert "are not used: 15" in run.said
