@@ -15,6 +15,7 @@ from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.agents.labeller.cache import answers_by_image
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.data.dataset import StoredImages
 from fedbus.data.wording import number_of
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_sources import RunSources
@@ -48,4 +49,4 @@ def users_photos(config: RunConfig, sources: RunSources) -> Iterator[NDArray[np.
     """Yield the photos that belong to a user. Nothing is read before the first is asked for."""
     data = read_sources(config, sources, verify_model=False)
     for indices in data.owned:
-        yield from data.users.examples[np.asarray(indices)]
+        yield from StoredImages(data.users, indices)

@@ -19,6 +19,7 @@ from fedbus.agents.core.rounds.early_start import starts_early
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
+from fedbus.agents.labeller.image_encoder import close_encoder
 from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -43,6 +44,7 @@ from fedbus.tools.cli.demo.demo_folder import (
     remove_earlier_logs,
 )
 from fedbus.tools.cli.demo.demo_outputs import export_round, keep_for_export, record_demo, written_models
+from fedbus.tools.cli.demo.demo_room import check_demo_room
 from fedbus.tools.cli.demo.demo_summary import closing_lines
 from fedbus.tools.cli.demo.expected_time import expected_time
 from fedbus.tools.cli.demo.one_pass import Wait, has_one_pass, passing_photos
@@ -161,6 +163,7 @@ def demo(
                 _print(expected)
 
         def before_labels(prepared: PreparedRun) -> None:
+            check_demo_room(prepared.config, prepared.files, mix, out / STATE_FOLDER)
             announce(prepared)
             if ahead and is_one_pass:
                 # Otherwise this process would embed the same class names.
@@ -302,6 +305,7 @@ async def _start_once(
         if finish_passes:
             # The run's labeller would begin with the same photos.
             await finish_passes()
+        close_encoder()
         started = await start_run(bus, run, config, objects)
     request = RoundStarted(run=run, round=1, while_labelling=config.labelling.provider == _REMOTE_LABELLER)
     if starts_early(config, request):
