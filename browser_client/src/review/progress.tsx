@@ -5,6 +5,9 @@ import type { Session } from './session';
 import { hasOrder } from './views';
 import { titleOf } from './wording';
 
+/** Fewer labels may change few guesses by chance. */
+const GOOD_START = 20;
+
 export function Progress({ session }: { session: Session }): JSX.Element {
   const { counts, review, view, shown } = session;
   const given = counts.corrected + counts.confirmed;
@@ -37,11 +40,9 @@ export function Progress({ session }: { session: Session }): JSX.Element {
 }
 
 function nextStep({ advice, review, corrections }: Session, given: number): string {
-  if (given === 0) {
-    if (!hasOrder(review.photos, corrections)) return 'Confirm or correct labels, and then run your command again.';
-    return 'The photos that teach the model most come first. Label about twenty, and then run your command again.';
-  }
-  if (advice.changed === null) return 'To train with your labels, run your command again.';
+  if (!hasOrder(review.photos, corrections)) return 'Confirm or correct labels, then run your command again.';
+  if (advice.changed === null) return 'The most useful photos come first. Label some, then run your command again.';
+  if (given < GOOD_START) return `The most useful photos come first. Label about ${GOOD_START}, then run your command again.`;
   return 'Stop when your labels change few guesses. To train with them, run your command again.';
 }
 

@@ -1,8 +1,8 @@
 """Let a person correct the labels that a labeller has given to photos.
 
 Each folder of photos has one *label list*, which outlasts its runs: a CSV file that the person may edit, and beside it
-an SQLite file. That one is the record. It has every correction ever made, small copies of the photos, and the labeller's
-answers in the latest run. The CSV file is written from it, after the person's edits have been taken in.
+an SQLite file. That one is the record. It has every correction ever made, small copies of the photos, and the
+labeller's answers in the latest run. The CSV file is written from it, after the person's edits have been taken in.
 
 A *correction* is a class that the person has given a photo, even if the labeller gave the same. Texts for people
 call that case a *confirmation*, and say "your labels" for both. A correction belongs to the photo's pixels, and not to

@@ -44,6 +44,10 @@ class Adviser:
         self._guesses: dict[frozenset[tuple[int, int]], Indices] = {}
         """Those of the last calls, by their labels. Later calls compare theirs with them."""
 
+    def prepare(self) -> None:
+        """Compare the photos now, so that the first label need not wait for that."""
+        self._teaching.after({0: 0})
+
     def class_of(self, correction: Correction) -> str | None:
         """Return the listed run's name for the class of a correction, or None if the run lacks it."""
         found = self._lookup.find(correction.label) if correction.label else ()

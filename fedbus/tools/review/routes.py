@@ -69,6 +69,7 @@ def _review(labels: LabelList) -> Review:
             corrections = store.corrections()
             advice = adviser.advice(corrections)
             file.write(advice)
+    adviser.prepare()
 
     def listed(entry: Entry, runners_up: tuple[str, ...]) -> ListedPhoto:
         correction = corrections.get(entry.photo, NO_CORRECTION)
