@@ -55,17 +55,18 @@ class _Bytes(NamedTuple):
 class OpenvinoEncoder:
     """Computes the features of images one by one, so that they do not depend on each other. It is thread-safe.
 
+    An image has only one thread, because OpenVINO's rounding depends on their number.
+
     Args:
-        threads: share the work on one image.
         callers: the number of threads whose calls can run at the same time. They share the weights. With more than
             one, the encoder does not work in a forked process.
         thinning: the encoder gets one patch in so many.
     """
 
-    def __init__(self, encoder: StoredEncoder, *, threads: int, callers: int = 1, thinning: int = 1) -> None:
+    def __init__(self, encoder: StoredEncoder, *, callers: int = 1, thinning: int = 1) -> None:
         settings = {
             "NUM_STREAMS": callers,
-            "INFERENCE_NUM_THREADS": callers * threads,
+            "INFERENCE_NUM_THREADS": callers,
             "INFERENCE_PRECISION_HINT": "bf16",
             "ENABLE_HYPER_THREADING": True,
             # Each process would pin its threads to the same first cores.
@@ -82,7 +83,7 @@ class OpenvinoEncoder:
         """Return the features float32 [n, features] of images float32 [n, channels, height, width]."""
         request = self._idle.get()
         try:
-            return np.concatenate([request.infer(image[None])[0] for image in inputs])
+            return np.concatenate([request.infer(image[None], share_inputs=True)[0] for image in inputs])
         finally:
             self._idle.put(request)
 
@@ -115,7 +116,7 @@ def _model(encoder: StoredEncoder, thinning: int) -> Any:
         tokens = _with_mlp(last, tokens + _attention(last, tokens, encoder.heads))
     else:
         # Only the first token of the last layer is needed.
-        change = _attention(last, tokens, encoder.heads, only_first=True)
+        change = _attention_of_first(last, tokens, encoder.heads)
         tokens = _with_mlp(last, change if encoder.pooling == "attention" else _first(tokens) + change)
     if encoder.norm is not None:
         tokens = _norm(encoder.norm, tokens)
@@ -144,18 +145,37 @@ def _embedded(encoder: StoredEncoder, image: _Value, thinning: int) -> _Value:
     return tokens
 
 
-def _attention(layer: StoredLayer, tokens: _Value, heads: int, *, only_first: bool = False) -> _Value:
+def _attention(layer: StoredLayer, tokens: _Value, heads: int) -> _Value:
+    width = len(layer.queries.scales)
+    # One product for all three takes less time to compile.
+    joined = _linear(_joined(layer.queries, layer.keys, layer.values), _bytes(_norm(layer.attention_norm, tokens)))
+    parts = ops.split(_reshaped(joined, 1, -1, 3 * heads, width // heads), 2, 3).outputs()
+    queries, keys, values = (_transposed(part, 0, 2, 1, 3) for part in parts)
+    shares = ops.softmax(ops.matmul(queries, keys, False, True), 3)
+    mixed = ops.matmul(shares, values, False, False)
+    return _linear(layer.out, _bytes(_reshaped(_transposed(mixed, 0, 2, 1, 3), 1, -1, width)))
+
+
+def _attention_of_first(layer: StoredLayer, tokens: _Value, heads: int) -> _Value:
+    """Return the attention's result for the first token, without the keys and values of all tokens.
+
+    The keys' weights multiply the one query instead, and the values' weights multiply each head's mean of the tokens.
+    """
     width = len(layer.queries.scales)
 
-    def by_head(linear: Linear, rows: _Bytes) -> _Value:
-        return _transposed(_reshaped(_linear(linear, rows), 1, -1, heads, width // heads), 0, 2, 1, 3)
+    def by_head(linear: Linear) -> _Value:
+        return ops.constant((_by_output(linear.weights) * linear.scales[:, None]).reshape(heads, -1, width))
 
     normed = _norm(layer.attention_norm, tokens)
-    rows = _bytes(normed)
-    queries = by_head(layer.queries, _bytes(_first(normed)) if only_first else rows)
-    scores = ops.matmul(queries, by_head(layer.keys, rows), False, True)
-    mixed = ops.matmul(ops.softmax(scores, 3), by_head(layer.values, rows), False, False)
-    return _linear(layer.out, _bytes(_reshaped(_transposed(mixed, 0, 2, 1, 3), 1, -1, width)))
+    query = _reshaped(_linear(layer.queries, _bytes(_first(normed))), heads, 1, -1)
+    # The bias of the keys adds the same to all scores, which the softmax ignores.
+    probes = _reshaped(ops.matmul(query, by_head(layer.keys), False, False), 1, heads, width)
+    shares = ops.softmax(ops.matmul(probes, normed, False, True), 2)
+    means = _reshaped(ops.matmul(shares, normed, False, False), heads, 1, width)
+    mixed = _reshaped(ops.matmul(means, by_head(layer.values), False, True), 1, 1, width)
+    if layer.values.bias is not None:
+        mixed += _floats(layer.values.bias)
+    return _linear(layer.out, _bytes(mixed))
 
 
 def _with_mlp(layer: StoredLayer, tokens: _Value) -> _Value:
@@ -200,6 +220,13 @@ def _linear(linear: Linear, rows: _Bytes) -> _Value:
     of_zeros = rows.zero * linear.weights.sum(0, dtype=np.int32) * linear.scales
     product = (ops.matmul(rows.levels, weights, False, True) + _floats(-of_zeros)) * rows.scales
     return product if linear.bias is None else product + _floats(linear.bias)
+
+
+def _joined(*linears: Linear) -> Linear:
+    """Return one linear layer with the outputs of all."""
+    weights, scales, _ = zip(*linears, strict=True)
+    biases = [np.zeros_like(linear.scales) if linear.bias is None else linear.bias for linear in linears]
+    return Linear(np.hstack(weights), np.hstack(scales), np.hstack(biases))
 
 
 def _by_output(weights: NDArray[np.int8]) -> NDArray[np.int8]:

@@ -66,7 +66,7 @@ class StepEngine(SessionEngine):
     def use_fastest_runtime(self, callers: int = 1) -> str | None:
         """Choose the runtime of the frozen backbone before its first use. Return its name, or None for onnxruntime.
 
-        `callers` is the number of threads that will call `features` at the same time.
+        `callers` is the number of threads that will call `features` at the same time. A runtime gives each call one core.
         """
         self._runtime = fastest_runtime(self.manifest)
         self._callers = callers
@@ -112,8 +112,7 @@ class StepEngine(SessionEngine):
             # Imported here, because only large backbones need OpenVINO, and many machines lack it.
             from fedbus.artifacts.engines.openvino_encoder import OpenvinoEncoder
 
-            threads = self.options.intra_op_num_threads
-            compiled = OpenvinoEncoder(encoder, threads=threads, callers=self._callers, thinning=thinning)
+            compiled = OpenvinoEncoder(encoder, callers=self._callers, thinning=thinning)
             compiled.check_against(reference)
         except (ImportError, RuntimeError) as error:
             log.warning("the frozen layers run in the slower onnxruntime, because %s fails: %s", self._runtime, error)

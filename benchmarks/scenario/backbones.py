@@ -17,19 +17,17 @@ from statistics import median
 
 import numpy as np
 import psutil
-from PIL import Image
 from playwright.sync_api import Page
 from rich.console import Console
 from rich.table import Table
 
 from benchmarks.common import write
-from benchmarks.scenario.pass_page import BATCH, TAB, install_libraries, sample_photos
+from benchmarks.scenario.pass_page import BATCH, TAB, install_libraries, model_inputs, sample_photos
 from benchmarks.steps.browser import tab
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.artifacts.engines.sessions import Floats
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import STEP_VIT, artifact_paths, load_manifest
-from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.tools.scenario.photos import example_photos
 
@@ -44,10 +42,7 @@ def write_case(folder: Path, model: str, photos: list[Path]) -> None:
     spec = load_manifest(artifacts, verify=False).images
     folder.mkdir()
     (folder / "artifacts").symlink_to(artifacts)
-    images = np.stack(
-        [np.asarray(Image.open(path).convert("RGB").resize((spec.width, spec.height))) for path in photos]
-    )
-    to_pixel_values(images, pixel_table(spec.mean, spec.std)).tofile(folder / "0.f32")
+    model_inputs(photos, spec).tofile(folder / "0.f32")
 
 
 def natively(folder: Path, role: str) -> Compute:
@@ -56,6 +51,8 @@ def natively(folder: Path, role: str) -> Compute:
     manifest = load_manifest(artifacts, verify=False)
     paths = artifact_paths(manifest, artifacts)
     engine = StepEngine(manifest, paths | {"prefix": paths[role]})
+    if role == "prefix":
+        engine.use_fastest_runtime()
     photos = np.fromfile(folder / "0.f32", np.float32).reshape(BATCH, 1, *manifest.model.input_shape)
     return lambda: np.concatenate([engine.features(photo) for photo in photos])
 

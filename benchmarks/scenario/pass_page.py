@@ -6,7 +6,12 @@ import random
 import subprocess
 from pathlib import Path
 
+import numpy as np
 from PIL import Image
+
+from fedbus.artifacts.engines.sessions import Floats
+from fedbus.artifacts.model_specs import ImageSpec
+from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 
 TAB = Path(__file__).parent / "tab"
 BATCH = 6
@@ -23,3 +28,9 @@ def sample_photos(folder: Path, count: int) -> list[Path]:
     """Return at most so many photos from a folder and those below it, and always the same ones."""
     photos = sorted(path for path in folder.rglob("*") if path.suffix.lower() in Image.registered_extensions())
     return random.Random(0).sample(photos, min(count, len(photos)))
+
+
+def model_inputs(photos: list[Path], spec: ImageSpec) -> Floats:
+    """Return whole photos as a model takes them."""
+    images = [np.asarray(Image.open(path).convert("RGB").resize((spec.width, spec.height))) for path in photos]
+    return to_pixel_values(np.stack(images), pixel_table(spec.mean, spec.std))

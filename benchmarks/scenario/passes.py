@@ -37,8 +37,8 @@ from benchmarks.steps.browser import PROGRAMS, tab
 from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.tools.scenario.photos import example_photos
@@ -100,7 +100,7 @@ def predict_natively(folder: Path, batches: int) -> tuple[float, NDArray[np.int6
     artifacts = (folder / "artifacts").resolve()
     manifest = load_manifest(artifacts)
     paths = artifact_paths(manifest, artifacts)
-    engine = StepEngine(manifest, paths)
+    engine = open_engine(manifest, paths)
     engine.begin(np.fromfile(paths["trainable"], "<f4"), None)
     seconds = []
     classes = []

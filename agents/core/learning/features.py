@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 import math
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -67,9 +68,11 @@ class RememberedFeatures:
 
     Args:
         frozen: the model's frozen layers, or None if it has none.
+        at_once: the number of threads among which the examples of a call are divided.
     """
 
-    def __init__(self, engine: Engine, frozen: FrozenLayers | None) -> None:
+    def __init__(self, engine: Engine, frozen: FrozenLayers | None, *, at_once: int = 1) -> None:
+        self._at_once = at_once
         self._engine = engine
         self._frozen = frozen
         self.begin = engine.begin
@@ -84,7 +87,7 @@ class RememberedFeatures:
         """Return the inputs of the trainable layers for the model's inputs [n, ...]."""
         if self._frozen is None:
             return self._engine.features(inputs)
-        return np.concatenate([self._of_example(inputs[start : start + 1]) for start in range(len(inputs))])
+        return self._one_by_one(self._of_example, inputs)
 
     def of_stored(self, examples: Tensor, convert: Callable[[Tensor], Tensor]) -> Tensor:
         """Return the features of stored examples [n, ...]. ``convert`` turns them into inputs, if that is necessary."""
@@ -112,7 +115,14 @@ class RememberedFeatures:
         compute: Callable[[Tensor], Tensor] = self._engine.features
         if copies.thinning > 1 and hasattr(self._engine, "thinned_features"):
             compute = partial(self._engine.thinned_features, thinning=copies.thinning)
-        return np.concatenate([compute(inputs[start : start + 1]) for start in range(len(inputs))])
+        return self._one_by_one(compute, inputs)
+
+    def _one_by_one(self, compute: Callable[[Tensor], Tensor], inputs: Tensor) -> Tensor:
+        examples = [inputs[start : start + 1] for start in range(len(inputs))]
+        if min(self._at_once, len(examples)) <= 1:
+            return np.concatenate(list(map(compute, examples)))
+        with ThreadPoolExecutor(self._at_once) as pool:
+            return np.concatenate(list(pool.map(compute, examples)))
 
 
 class UserFeatures:

@@ -192,8 +192,10 @@ def open_remembering(
         wrap: returns the engine to use in place of the opened one, such as one that measures its time.
     """
     engine = open_engine(manifest, files, choice=choice, threads=threads, with_runtime=False)
-    runtime = engine.use_fastest_runtime(callers) if isinstance(engine, _HasRuntimes) else None
-    return RememberedFeatures(wrap(engine), _frozen_layers(manifest, choice, runtime))
+    runtime = engine.use_fastest_runtime(callers * threads) if isinstance(engine, _HasRuntimes) else None
+    # In a runtime, threads cannot share the work on one example, so each takes examples of its own.
+    at_once = threads if runtime else 1
+    return RememberedFeatures(wrap(engine), _frozen_layers(manifest, choice, runtime), at_once=at_once)
 
 
 def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice, runtime: str | None) -> FrozenLayers | None:
