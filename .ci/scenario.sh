@@ -9,6 +9,7 @@ PHOTO_ENDINGS='jpe?g|jpe|jfif|a?png|webp|hei[cf]|hif|avif|gif|bmp|tiff?|p[bgnp]m
 # As MAX_CLASS_NAME in bus/schemas/values.py, and MOST_TRAINED with the held-out photos in scenario/own_photos.py.
 LONGEST_NAME=200
 MOST_PHOTOS=20500
+SIGLIP=model:google/siglip2-base-patch16-224
 
 refuse() {
     printf '%s\n' "$1" >&2
@@ -109,9 +110,9 @@ elif ! command -v apt-get >/dev/null; then
     refuse "The example photos come from Debian's packages, and there is no apt-get. Use your own: PHOTOS=folder"
 fi
 
-default_labeller="ConvNeXt-tiny (115 MB)" labeller_gb=0 used=$((25 * users))
+has_classes=false used=$((25 * users))
 case "${classes:+--classes} $options" in *--classes*)
-    default_labeller="SigLIP 2 (1.5 GB)" labeller_gb=2
+    has_classes=true
     [ -n "${USERS:-}" ] || used=$MOST_PHOTOS
     ;;
 esac
@@ -119,18 +120,31 @@ esac
 case $options in *--users* | *--examples* | *--images*) used=${found:-$used} ;; esac
 [ "${found:-$used}" -ge "$used" ] || used=$found
 
-model=ViT-base model_size=" (350 MB)"
-case $options in *--model*) model="your model" model_size="" ;; esac
+if $has_classes; then
+    model="SigLIP 2" downloads="SigLIP 2 (1.5 GB)" models_gb=2 setup=setup
+else
+    model=ViT-base downloads="ViT-base (350 MB)" models_gb=1 setup=setup-export
+fi
+case $options in *--model*) model="your model" downloads="your model" setup=setup-export ;; esac
+case $options in *--labeller*model:* | *--label-model*) setup=setup-export ;; esac
+if $has_classes; then teacher=${labeller:-$SIGLIP}; else teacher=$labeller; fi
+case $teacher in
+"") downloads="$downloads, ConvNeXt-tiny (115 MB)" ;;
+"$SIGLIP") [ "$model" = "SigLIP 2" ] || downloads="$downloads, SigLIP 2 (1.5 GB)" models_gb=3 ;;
+model:*) setup=setup-export ;;
+esac
+[ -n "$photos" ] || downloads="$downloads, pictures from Debian (300 MB)"
+
+# Only SigLIP is built without PyTorch.
+packages="packages (400 MB)" packages_gb=2 with_cuda=""
+if [ "$setup" = setup-export ]; then
+    packages="PyTorch and other packages (1 GB, or 4 GB with CUDA)" packages_gb=5
+    with_cuda="; 5 GB more with CUDA (docs/start/install.md#pytorch)"
+fi
 
 echo "Distillation: $model learns ${classes:+your classes }from the photos of simulated users."
-printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB with CUDA), %s' "$model$model_size"
-case $labeller in
-"") printf ', %s' "$default_labeller" ;;
-model:google/siglip2-base-patch16-224) printf ', SigLIP 2 (1.5 GB)' ;;
-esac
-[ -n "$photos" ] || printf ', pictures from Debian (300 MB)'
-echo
-echo "  disk: about $((6 + labeller_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}; 5 GB more with CUDA (docs/start/install.md#pytorch)"
+echo "  downloads, once: $packages, $downloads"
+echo "  disk: about $((packages_gb + models_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}$with_cuda"
 echo "  time: some minutes to set up and to build the model; a long run then estimates the rest on this machine"
 [ "$labeller" != openai ] || echo "  the API receives up to $used photos${options:+, unless ARGS asks for more}; OpenAI charges for them (docs/browsers/labels.md)"
 [ "$used" -le 500 ] || echo "USERS=10 is shorter. After Ctrl-C, the same command continues."
@@ -138,6 +152,6 @@ echo "  time: some minutes to set up and to build the model; a long run then est
 sh .ci/needs.sh demo "$options"
 sh .ci/needs.sh chromium demo "$options"
 # MAKEFLAGS would pass the variables on, and this make would expand them.
-MAKEFLAGS= "${MAKE:-make}" --silent setup-export
+MAKEFLAGS= "${MAKE:-make}" --silent "$setup"
 exec .venv/bin/python -m fedbus.tools.scenario --from-folder="$photos" --labeller="$labeller" \
     ${USERS:+"--users=$users"} ${classes:+"--classes=$classes"} --options="$options" "$@"

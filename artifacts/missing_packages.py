@@ -11,7 +11,7 @@ from importlib.metadata import version
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.process.installation import install_command, pip_command
 
-HUB_PACKAGES = ("huggingface-hub", "peft", "tokenizers", "tqdm", "transformers")
+HUB_PACKAGES = ("peft", "transformers")
 """The packages of the extra ``export`` that only models of Hugging Face and LoRA need."""
 
 

@@ -14,7 +14,8 @@ from fedbus.agents.labeller.siglip import Siglip
 from fedbus.agents.labeller.zero_shot import ZeroShotClassifier
 from fedbus.agents.runtime.feature_store import shared_features
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.sources.hub import fetch_json, loading
+from fedbus.artifacts.siglip.files import has_both_encoders
+from fedbus.artifacts.sources.hub import known_config
 from fedbus.data.catch_all import catch_all_of
 
 
@@ -47,7 +48,7 @@ def open_classifier(
     """
     descriptions = descriptions or {}
     try:
-        if not _reads_class_names(source):
+        if not has_both_encoders(known_config(source)):
             # Imported here, because scipy and onnx load slowly.
             from fedbus.agents.labeller.image_classifier import ImageClassifier
 
@@ -56,10 +57,3 @@ def open_classifier(
         return ZeroShotClassifier(model, classes, min_probability, descriptions)
     except ExportError as error:
         raise LabelModelError(error.message, hint=error.hint) from None
-
-
-def _reads_class_names(source: str) -> bool:
-    with loading(source):
-        config = fetch_json(source, "config.json")
-    has_own_classes = "SiglipForImageClassification" in (config.get("architectures") or ())
-    return config.get("model_type") == "siglip" and not has_own_classes

@@ -66,17 +66,19 @@ def check_provider(name: str, settings: LabellerSettings, *, model: str = "") ->
 
 def _check_model(source: str) -> None:
     """Check that the packages for a model are installed and that it exists, without loading them."""
-    for package in ("torch", "transformers") if traits_of(source).needs_torch else ():
-        if find_spec(package) is None:
+    # Imported here, because the client of the hub loads slowly.
+    from fedbus.artifacts.siglip.files import has_both_encoders
+    from fedbus.artifacts.sources.hub import check_exists, known_config
+
+    model = str(Path(source).expanduser())
+    missing = [package for package in ("torch", "transformers") if find_spec(package) is None]
+    try:
+        check_exists(model)
+        if missing and traits_of(source).needs_torch and not has_both_encoders(known_config(model)):
             raise LabelModelError(
-                f"the labeller 'model' needs the package {package}, which comes with fedbus[export]",
+                f"the labeller {source!r} needs the package {missing[0]}, which comes with fedbus[export]",
                 hint=install_command("fedbus[export]"),
             )
-    # Imported here, because the client of the hub loads slowly.
-    from fedbus.artifacts.sources.hub import check_exists
-
-    try:
-        check_exists(str(Path(source).expanduser()))
     except ExportError as error:
         raise LabelModelError(error.message, hint=error.hint) from None
 

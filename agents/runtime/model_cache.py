@@ -17,9 +17,9 @@ from typing import Final, NamedTuple
 from pydantic import JsonValue
 
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.artifacts.building.folder import staging, write_manifest
+from fedbus.artifacts.building.folder import remove_damaged_files, staging, write_manifest
 from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY
-from fedbus.artifacts.errors import ManifestError
+from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME, POOLING_KEY, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.options import BuildOptions
@@ -67,7 +67,10 @@ def cached_artifacts(request: Request, build: Callable[[Path], Built], stage: St
     if _is_built(folder):
         return folder
     with _alone(request.model, stage):
-        if not _is_built(folder) and not _derive(request, folder):
+        if _is_built(folder):
+            return folder
+        remove_damaged_files(folder)
+        if not _derive(request, folder):
             with staging(folder) as staged:
                 write_manifest(staged, _finished(request, build(staged), staged))
     return folder
@@ -105,8 +108,12 @@ def build_command(model: str) -> str:
 def _alone(model: str, stage: Stage) -> Iterator[None]:
     """Let one process or thread at a time build a model. The kernel releases the lock of a process that has ended."""
     file = cache_folder() / "locks" / f"{_readable(model)}.lock"
-    file.parent.mkdir(parents=True, exist_ok=True)
-    with file.open("w") as lock:
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        lock = file.open("w")
+    except OSError as error:
+        raise ExportError(f"cannot keep {model}: {error}", hint="set XDG_CACHE_HOME to a writable folder") from error
+    with lock:
         if not try_lock(lock.fileno()):
             with repeating(stage) as progress:
                 progress(f"waiting for another build of {model}")
@@ -157,10 +164,17 @@ def earlier_builds(model: str) -> dict[Path, ArtifactManifest]:
     for folder in sorted((cache_folder() / "models").glob(f"{_readable(model)}-{'?' * _KEY_LENGTH}")):
         with suppress(ManifestError, OSError):
             manifest = load_manifest(folder, verify=False)
-            is_complete = all((folder / file.path).stat().st_size == file.size for file in manifest.files.values())
-            if is_complete and manifest.base.get(_BACKBONE_KEY) == _digest(model):
+            if _is_complete(manifest, folder) and manifest.base.get(_BACKBONE_KEY) == _digest(model):
                 builds[folder] = manifest
     return builds
+
+
+def _is_complete(manifest: ArtifactManifest, folder: Path) -> bool:
+    """Return whether all files are there in their full size. People delete the large files of a cache."""
+    try:
+        return all((folder / file.path).stat().st_size == file.size for file in manifest.files.values())
+    except FileNotFoundError:
+        return False
 
 
 def share_files(manifest: ArtifactManifest, source: Path, target: Path, roles: Collection[str]) -> None:
@@ -183,7 +197,10 @@ def _is_built(folder: Path) -> bool:
     """
     if not (folder / MANIFEST_NAME).exists():
         return False
-    about = load_manifest(folder, verify=False).base
+    manifest = load_manifest(folder, verify=False)
+    if not _is_complete(manifest, folder):
+        return False
+    about = manifest.base
     config = about.get("config")
     if isinstance(config, dict) and config.get("model_type") in _CHANGED_TYPES:
         return _BACKBONE_KEY in about

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
-import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -26,6 +24,7 @@ from fedbus.bus.process.digests import cached_sha256_of, sha256_of
 from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import Output, OutputTakenError
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import TOKENIZER_NAME
@@ -130,13 +129,15 @@ def staging(directory: Path) -> Iterator[Path]:
                 f"{directory} contains a dataset, which the artifacts would replace", hint="name another folder"
             )
     check_artifact_outputs(directory)
-    staged = Path(tempfile.mkdtemp(prefix=".build-", dir=directory))
     try:
-        yield staged
-        with _locked(directory):
-            _exchange(staged, directory, _built_files(directory))
+        with temporary_folder("build", directory) as temporary:
+            # The temporary folder itself is locked, so it could not be the target of an inner `staging`.
+            staged = temporary / "files"
+            staged.mkdir()
+            yield staged
+            with _locked(directory):
+                _exchange(staged, directory, _built_files(directory))
     finally:
-        shutil.rmtree(staged, ignore_errors=True)
         if new:
             # This removes the folder only when it is empty, as after a failed build.
             with suppress(OSError):

@@ -42,7 +42,7 @@ from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, image_
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.siglip.files import NeedsTorchError, SiglipFiles
-from fedbus.artifacts.sources.hub import fetch_json, fetch_licence
+from fedbus.artifacts.sources.hub import fetch_licence
 from fedbus.artifacts.tensor_files import stored_tensors, write_tensors
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_processors import FILE_NAME, ImageSteps
@@ -69,7 +69,7 @@ class SiglipBuild:
         _, channels, patch_size, _ = self._encoder.patches.shape
         side = files.of_images.image_size
         self._shape = (channels, side, side)
-        self._processor = fetch_json(files.source, FILE_NAME)
+        self._processor = files.settings(FILE_NAME)
         try:
             steps, size = image_steps(self._processor, {**files.config, "image_size": side}, channels)
         except PreparationError as error:

@@ -1,18 +1,24 @@
-"""Open the configuration and the weights of a SigLIP in a folder or on the hub."""
+"""Open the configuration and the weights of a SigLIP in a folder or on the hub.
+
+A downloaded file is never updated. So later runs need no network, and new captions fit the built image encoder.
+"""
 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 from pydantic import BaseModel, PositiveInt, ValidationError
+from safetensors import SafetensorError
 
 from fedbus.artifacts.encoders.encoder import Floats, NamedWeights
 from fedbus.artifacts.encoders.siglip_layers import LayersConfig
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.progress import Stage
-from fedbus.artifacts.sources.hub import fetch_file, fetch_json, loading
+from fedbus.artifacts.sources.hub import fetch_once, known_config, loading, read_json
 from fedbus.artifacts.tensor_files import MappedTensors
 from fedbus.bus.schemas.problems import describe_error
 
@@ -33,6 +39,11 @@ class _Config(BaseModel):
     text_config: LayersConfig = LayersConfig()
 
 
+def has_both_encoders(config: Mapping[str, Any]) -> bool:
+    """Return whether a ``config.json`` is that of a SigLIP as it was pretrained, and not of a classifier on it."""
+    return config.get("model_type") == "siglip" and config.get("architectures") in (None, [_MODEL_CLASS])
+
+
 class SiglipFiles:
     """A pretrained SigLIP. Opening it reads no weights, but downloads them if necessary, and shows that with `stage`.
 
@@ -44,14 +55,13 @@ class SiglipFiles:
 
     Raises:
         NeedsTorchError: only transformers can load the model.
-        ExportError: the model does not exist, or is damaged.
+        ExportError: the model does not exist, cannot be downloaded, or is damaged.
     """
 
     def __init__(self, source: str, stage: Stage | None = None) -> None:
         self.source = source
-        with loading(source):
-            self.config = fetch_json(source, "config.json")
-        if self.config.get("model_type") != "siglip" or self.config.get("architectures") not in (None, [_MODEL_CLASS]):
+        self.config = known_config(source)
+        if not has_both_encoders(self.config):
             raise NeedsTorchError(f"{source!r} is no SigLIP with both encoders", hint=_HINT)
         try:
             settings = _Config.model_validate(self.config)
@@ -61,7 +71,7 @@ class SiglipFiles:
         self.of_texts = settings.text_config
         with loading(source, stage):
             file = self.required("model.safetensors", NeedsTorchError)
-            self.tensors = MappedTensors(file)
+            self.tensors = _mapped(file)
         self.weights = NamedWeights(self._weight)
         identity = (str(file.resolve()), file.stat().st_mtime_ns)
         self.version = hashlib.sha256(repr(identity).encode()).hexdigest()[:12]
@@ -78,15 +88,26 @@ class SiglipFiles:
 
     def required(self, name: str, error: type[ExportError] = ExportError) -> Path:
         """Return the path of one of the model's files, or raise this error."""
-        with loading(self.source):
-            file = fetch_file(self.source, name)
+        file = fetch_once(self.source, name)
         if file is None:
-            message = f"{self.source} has no file {name}, or it could not be downloaded"
-            raise error(message, hint=f"check the connection, or {_HINT}")
+            raise error(f"{self.source!r} has no file {name}", hint=_HINT)
         return file
+
+    def settings(self, name: str) -> dict[str, Any]:
+        """Return the object in one of the model's JSON files, or {} if the model lacks that file."""
+        return read_json(self.source, fetch_once(self.source, name))
 
     def _weight(self, name: str) -> Floats:
         try:
             return self.tensors.floats(name)
         except KeyError:
             raise NeedsTorchError(f"{self.source!r} lacks weights: {name}", hint=_HINT) from None
+
+
+def _mapped(file: Path) -> MappedTensors:
+    try:
+        return MappedTensors(file)
+    except SafetensorError as error:
+        # In the hub's cache, the name in the model's folder is only a link.
+        message = f"{file.resolve()} is incomplete or damaged: {error}"
+        raise ExportError(message, hint="delete this file, and download the model again") from None

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 import numpy as np
 from numpy.typing import NDArray
-from tokenizers import Tokenizer
 
 from fedbus.artifacts.encoders.encoder import Floats
 from fedbus.artifacts.encoders.graph import text_graph
 from fedbus.artifacts.encoders.siglip_layers import text_encoder
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.siglip.files import SiglipFiles
-from fedbus.artifacts.sources.hub import fetch_json, loading
+from fedbus.artifacts.siglip.tokens import tokenizer_for
+from fedbus.artifacts.sources.hub import loading, read_json
 from fedbus.data.wording import short
 
 _TEXTS_AT_ONCE = 16
@@ -38,13 +38,14 @@ def embed_texts(files: SiglipFiles, texts: Sequence[str], threads: int) -> Float
 
 def _token_ids(files: SiglipFiles, texts: Sequence[str], length: int) -> NDArray[np.int64]:
     """Return the tokens [n, length]."""
-    tokenizer = Tokenizer.from_file(str(files.required("tokenizer.json")))
-    padding = fetch_json(files.source, "tokenizer_config.json")["pad_token"]
+    # The models were trained on small letters.
+    lowered = [text.lower() for text in texts]
+    tokenizer = tokenizer_for(files.required("tokenizer.json"), lowered)
+    padding = read_json(files.source, files.required("tokenizer_config.json"))["pad_token"]
     # The embedding is that of the last position, so each text needs the length of those in the training.
     tokenizer.enable_padding(pad_id=tokenizer.token_to_id(padding), pad_token=padding, length=length)
     tokenizer.no_truncation()
-    # The models were trained on small letters.
-    all_ids = [tokenizer.encode(text.lower()).ids for text in texts]
+    all_ids = [tokenizer.encode(text).ids for text in lowered]
     for text, ids in zip(texts, all_ids, strict=True):
         if len(ids) > length:
             raise ExportError(

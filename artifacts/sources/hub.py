@@ -23,6 +23,7 @@ from huggingface_hub.errors import (
     GatedRepoError,
     HfHubHTTPError,
     HFValidationError,
+    RemoteEntryNotFoundError,
     RepositoryNotFoundError,
 )
 from huggingface_hub.utils.tqdm import disable_progress_bars
@@ -242,16 +243,50 @@ def _download_weights(source: str, progress: StageReporter) -> None:
 
 def fetch_json(source: str, name: str) -> dict[str, Any]:
     """Return the object in a model's JSON file, or {} without the file. Raises ExportError for other content."""
-    path = fetch_file(source, name)
+    return read_json(source, fetch_file(source, name))
+
+
+def known_config(source: str) -> dict[str, Any]:
+    """Return a model's ``config.json`` as `fetch_json` does, but without asking the hub for a newer one."""
+    with loading(source):
+        cached = None if Path(source).is_dir() else _cached(source, "config.json")
+        return read_json(source, cached or fetch_file(source, "config.json"))
+
+
+def read_json(source: str, path: Path | None) -> dict[str, Any]:
+    """Return the object in a fetched file of a model, as `fetch_json` does."""
     if path is None:
         return {}
     try:
         content = json.loads(read_text(path))
     except (ValueError, RecursionError) as error:
-        raise ExportError(f"{name} of {source!r} is not JSON: {error}") from error
+        raise ExportError(f"{path.name} of {source!r} is not JSON: {error}") from error
     if not isinstance(content, dict):
-        raise ExportError(f"{name} of {source!r} is not a JSON object")
+        raise ExportError(f"{path.name} of {source!r} is not a JSON object")
     return content
+
+
+def fetch_once(source: str, name: str) -> Path | None:
+    """Return the path of a file like `fetch_file`, but never ask the hub about a file that it has sent already.
+
+    None means that the model lacks the file. A download that fails raises ExportError.
+    """
+    if Path(source).is_dir():
+        return fetch_file(source, name)
+    if try_to_load_from_cache(source, name) is not None:
+        # The cache also remembers which files a model lacks.
+        return _cached(source, name)
+    try:
+        return Path(hf_hub_download(source, name))
+    except RemoteEntryNotFoundError:
+        return None
+    except Exception as error:
+        if _is_rate_limit(error):
+            raise _rate_limit_error(source) from error
+        # Network failures have many exception types, and the hub's client wraps some in advice for programmers.
+        why = " ".join(str(error.__cause__ or error).split())
+        hint = "check the connection to the Hugging Face hub and the free disk space, and repeat the command"
+        raise ExportError(f"cannot download {name} of {source!r}: {why}", hint=hint) from error
 
 
 def fetch_file(source: str, name: str) -> Path | None:

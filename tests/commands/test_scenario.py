@@ -93,6 +93,28 @@ def test_classes_reach_the_demo_as_typed_and_choose_siglip(tmp_path: Path) -> No
     assert "--model" not in said
 
 
+@pytest.mark.parametrize(
+    ("variables", "target"),
+    [
+        (["CLASSES=leek,onion"], "setup"),
+        (["ARGS=--classes leek,onion", "LABELLER=openai"], "setup"),
+        (["CLASSES=leek,onion", "ARGS=--model facebook/dinov2-small"], "setup-export"),
+        (["CLASSES=leek,onion", "LABELLER=model:microsoft/resnet-50"], "setup-export"),
+        ([], "setup-export"),
+    ],
+)
+def test_torch_is_installed_only_for_other_models_than_siglip(
+    tmp_path: Path, variables: list[str], target: str
+) -> None:
+    write_photos(tmp_path / "photos")
+    make = tmp_path / "make"
+    make.write_text('#!/bin/sh\necho "makes $2."\nexit 1\n')
+    make.chmod(0o755)
+    _, said = make_scenario(f"PHOTOS={tmp_path}/photos", f"MAKE={make}", *variables, OPENAI_API_KEY="any")
+    assert f"makes {target}." in said
+    assert ("PyTorch" in said) == (target == "setup-export")
+
+
 @pytest.mark.parametrize(("target", "has_tools"), [("setup-export", False), ("setup-dev", True)])
 def test_each_setup_installs_torch_once_and_only_one_has_test_tools(target: str, has_tools: bool) -> None:
     planned = subprocess.check_output(["make", "--dry-run", "--always-make", target], cwd=ROOT, text=True)

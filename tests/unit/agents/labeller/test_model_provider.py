@@ -186,13 +186,13 @@ async def test_a_model_without_a_common_class_or_without_a_head_is_refused(model
         await label(folder, model, tmp_path)
 
 
-def test_a_missing_package_or_model_is_reported_before_a_run(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_package_or_model_is_reported_before_a_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("huggingface_hub.constants.ENDPOINT", "http://127.0.0.1:1")
     with pytest.raises(LabelModelError, match="folder 'no-such-model'"):
         check_provider("model:no-such-model", LabellerSettings())
     monkeypatch.setattr(providers, "find_spec", lambda name: None if name == "torch" else name)
     with pytest.raises(LabelModelError, match="needs the package torch") as raised:
-        check_provider("model:no-such-model", LabellerSettings())
+        check_provider(f"model:{tmp_path}", LabellerSettings())
     assert "install" in raised.value.hint or "make setup-dev" in raised.value.hint
 
 

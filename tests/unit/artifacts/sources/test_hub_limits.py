@@ -12,7 +12,16 @@ import pytest
 from huggingface_hub import close_session, constants
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.sources.hub import check_exists, download_weights, fetch_file, fetch_json, loading
+from fedbus.artifacts.sources import hub
+from fedbus.artifacts.sources.hub import (
+    check_exists,
+    download_weights,
+    fetch_file,
+    fetch_json,
+    fetch_once,
+    known_config,
+    loading,
+)
 
 MODEL = "somebody/model"
 FILES = {"config.json": b'{"model_type": "vit"}', "model.safetensors": b"weights", "other.json": b"{}"}
@@ -93,3 +102,23 @@ def test_a_limited_file_does_not_count_as_missing(limited: list[str]) -> None:
     with pytest.raises(ExportError) as raised:
         fetch_file(MODEL, "other.json")
     assert "HF_TOKEN" in raised.value.hint
+
+
+def test_a_file_that_is_fetched_once_needs_the_hub_only_the_first_time(
+    limited: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config = fetch_once(MODEL, "config.json")
+    assert fetch_once(MODEL, "missing.json") is None
+    with monkeypatch.context() as patch:
+        patch.setattr(hub, "hf_hub_download", lambda *_: pytest.fail("the hub is asked again"))
+        assert fetch_once(MODEL, "config.json") == config
+        assert fetch_once(MODEL, "missing.json") is None
+        assert known_config(MODEL) == {"model_type": "vit"}
+
+    # The rest of a half-downloaded model does not count as missing.
+    limited.append("/")
+    with pytest.raises(ExportError, match="rate limit"):
+        fetch_once(MODEL, "model.safetensors")
+    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
+    with pytest.raises(ExportError, match=r"cannot download model\.safetensors"):
+        fetch_once(MODEL, "model.safetensors")

@@ -14,6 +14,7 @@ from transformers import AutoImageProcessor
 
 from fedbus.agents.runtime import model_cache
 from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.artifacts.building.folder import ARTIFACTS
 from fedbus.artifacts.building.other_head import HEAD_ROLES, has_replaceable_head, write_other_head
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.engines.sessions import InferenceSession
@@ -146,7 +147,7 @@ def test_a_dinov2_of_an_earlier_version_is_built_again(dinov2: str) -> None:
     file = build_pretrained(dinov2, CLASSES) / MANIFEST_NAME
     manifest = json.loads(file.read_text())
     del manifest["base"]["backbone"]
-    file.write_text(json.dumps(manifest))
+    ARTIFACTS.write(file, json.dumps(manifest).encode())
     with pytest.raises(BuildsAgainError):
         build_pretrained(dinov2, CLASSES, report=refuse)
 
