@@ -127,8 +127,10 @@ def including(owned: Sequence[Sequence[int]], wanted: Sequence[int]) -> Partitio
 def including_own(owned: Sequence[Sequence[int]], whole: Partition, wanted: Sequence[int]) -> Partition:
     """Return the partition with each user's wanted examples. `whole` has all examples that are that user's own."""
     kept = set(wanted)
-    pairs = zip(owned, whole, strict=True)
-    return [including([indices], [index for index in own if index in kept])[0] for indices, own in pairs]
+    changed: Partition = []
+    for indices, own in zip(owned, whole, strict=True):
+        changed += including([indices], [index for index in own if index in kept])
+    return changed
 
 
 def in_order(sizes: Sequence[int]) -> Partition:

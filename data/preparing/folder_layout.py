@@ -219,8 +219,8 @@ def parts_of_files(files: Sequence[str], classes: Sequence[str]) -> dict[str, Pa
     paths = {file: tuple(file.split("/")) for file in files}
     parts = find_parts({path[:-1] for path in paths.values()})
     lookup = FolderLookup(classes)
-    tops = {path[0] for path in paths.values() if len(path) > 1}
-    lone_parts = set() if parts else {name for name in tops if _names_only_a_part(name) and not lookup.find(name)}
+    tops = set() if parts else {path[0] for path in paths.values() if len(path) > 1}
+    lone_parts = {name for name in tops if _names_only_a_part(name) and not lookup.find(name)}
     found = {}
     for file, path in paths.items():
         if path[:-1] in parts or (len(path) > 1 and path[0] in lone_parts):

@@ -58,6 +58,7 @@ async def test_photos_are_labelled_and_trained_also_after_an_interruption(shell:
     assert fedbus.replay(out / RECORDING).differences == []
 
 
+@pytest.mark.full
 @pytest.mark.large
 @pytest.mark.usefixtures("programs_with_torch", "photos")
 async def test_a_run_starts_again_with_labels_from_after_its_interruption(shell: Shell) -> None:

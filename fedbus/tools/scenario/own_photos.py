@@ -145,8 +145,9 @@ def _photos_in(root: Path) -> dict[str, Path]:
             print_progress(f"skipped {str(path)!r}: {problem}")
         elif path.suffix.lower() in suffixes and _is_image(path):
             photos[printable(path.relative_to(root).as_posix())] = path.relative_to(root)
-    if names := sorted({path.name for path in hidden if path.is_dir() or path.suffix.lower() in suffixes}):
-        print_progress(f"{SKIPPED_HIDDEN}: {some_of(names)}")
+    names = {path.name for path in hidden if path.is_dir() or path.suffix.lower() in suffixes}
+    if names:
+        print_progress(f"{SKIPPED_HIDDEN}: {some_of(sorted(names))}")
     return photos
 
 

@@ -73,10 +73,12 @@ class Division:
             self.note(f"photos beside the folders for training and testing are trained on too: {_named(beside)}")
 
         trained = self._contents(training)
-        if reviewed := [photo for photo in evaluated if self._is_reviewed(photo)]:
+        reviewed = [photo for photo in evaluated if self._is_reviewed(photo)]
+        if reviewed:
             self.note(f"photos that you have reviewed are no random sample, so they are trained on: {_named(reviewed)}")
             training += [photo for photo in reviewed if self.known.content[photo.name] not in trained]
-        if unused := [photo for photo in unused if not self._is_reviewed(photo)]:
+        unused = [photo for photo in unused if not self._is_reviewed(photo)]
+        if unused:
             self.note(f"these photos are neither trained on nor the test set: {_named(unused)}")
 
         true_labels = self._true_labels(training, evaluated)
@@ -143,7 +145,8 @@ class Division:
         classes = self._scored(images, has_true_labels=bool(true_labels))
         kept = set() if classes else set(true_labels)
         groups = _groups(images, self.known.content)
-        free = [group for group in groups if not any(self._is_reviewed(photo) or photo.name in kept for photo in group)]
+        kept.update(photo.name for photo in images if self._is_reviewed(photo))
+        free = [group for group in groups if kept.isdisjoint(photo.name for photo in group)]
         if not free:
             self.note("you have labelled every photo, so some of them are held out, and the score may be skewed")
             free = groups
@@ -171,7 +174,8 @@ class Division:
         if len(held_out) == len(groups) > 1:
             self.note("earlier runs have held out all these photos, so they are divided anew")
             held_out = filled([], with_side=True)
-        if owners := sorted({group[0].user or "" for group in held_out} - {""} if _has_many_users(images) else ()):
+        owners = sorted({group[0].user for group in held_out if group[0].user})
+        if owners and _has_many_users(images):
             self.note(f"held out {number_of(len(owners), 'users')} with all their photos: {some_of(owners)}")
         return {photo.name for group in held_out for photo in group}
 

@@ -98,7 +98,8 @@ def prepare_raw(
             division = Division(known, names, classes is not None, preparation.seed, about_sides.append, progress)
             sides = division.sides(photos, separate)
             known.remember(*sides)
-            return sides
+            # The same photos must give the same datasets, whatever is known about them, so that a run can continue.
+            return [sorted(side, key=lambda photo: (known.content[photo.name], photo.name)) for side in sides]
 
         prepare = partial(prepare_data, progress=progress, divide=None if has_labels else divide)
         try:
@@ -109,7 +110,8 @@ def prepare_raw(
             # The model's classes answer which folders are classes.
             data = prepare(replace(preparation, known_classes=model_classes))
     listener.prepared(preparation, data, has_labels=has_labels)
-    hidden = [line for line in data.notes if line.startswith(SKIPPED_HIDDEN) and not has_labels]
+    # With labels, the listener has shown all notes.
+    hidden = [] if has_labels else [line for line in data.notes if line.startswith(SKIPPED_HIDDEN)]
     for line in dict.fromkeys([*hidden, *about_sides]):
         listener.note(line)
     return replace(data, notes=(*data.notes, *dict.fromkeys(about_sides))), artifacts

@@ -34,7 +34,6 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import PreparationError
-from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.cli.demo.cached_labels import EarlierLabels, users_photos
 from fedbus.tools.cli.demo.demo_folder import (
     LOG_FOLDER,
@@ -43,16 +42,16 @@ from fedbus.tools.cli.demo.demo_folder import (
     keep_or_restart,
     remove_earlier_logs,
 )
-from fedbus.tools.cli.demo.demo_outputs import export_round, keep_for_export, record_demo, written_models
+from fedbus.tools.cli.demo.demo_objects import store_for_demo
+from fedbus.tools.cli.demo.demo_outputs import write_results
 from fedbus.tools.cli.demo.demo_room import check_demo_room
 from fedbus.tools.cli.demo.demo_summary import closing_lines
 from fedbus.tools.cli.demo.expected_time import expected_time
-from fedbus.tools.cli.demo.one_pass import Wait, has_one_pass, passing_photos
+from fedbus.tools.cli.demo.one_pass import Wait, has_one_pass, opening_encoder, passing_photos
 from fedbus.tools.cli.server.clients_option import given_clients
 from fedbus.tools.cli.server.started_clients import StartedClients
 from fedbus.tools.cli.shared.console import console, errors, print_notice, print_warnings
 from fedbus.tools.cli.shared.interruption import INTERRUPTED, until_interrupted
-from fedbus.tools.cli.shared.listed_labels import listed_labels
 from fedbus.tools.cli.shared.options import with_settings
 from fedbus.tools.cli.shared.progress_bar import busy_with
 from fedbus.tools.cli.shared.run_options import check_labeller, print_defaults, print_notices, request_of
@@ -62,11 +61,10 @@ from fedbus.tools.cli.watching.watch import follow_to_the_end, run_display
 from fedbus.tools.run_control.pretrained_artifacts import has_backbone
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_data import read_sources
-from fedbus.tools.run_control.run_lookup import CONNECT_S, DATA_FOLDER, RECORDING
+from fedbus.tools.run_control.run_lookup import CONNECT_S, DATA_FOLDER
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.run_control.start_notices import start_notices
-from fedbus.tools.run_control.stored_sources import store_sources
 from fedbus.tools.starting.held_out_features import computing_features
 from fedbus.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
 from fedbus.tools.starting.own_classes import own_classes, with_teacher_and_student
@@ -169,12 +167,15 @@ def demo(
                 # Otherwise this process would embed the same class names.
                 with busy_with("reading the names of the classes"):
                     ahead.wait()
+                    during_build.close()
             if model and labelling.provider == _REMOTE_LABELLER:
                 during_labels.enter_context(computing_features(prepared.files))
 
         earlier_labels = EarlierLabels(labelling)
         ahead = until_start.enter_context(_labelling_ahead(request, labelling))
-        with ExitStack() as during_labels:
+        with ExitStack() as during_build, ExitStack() as during_labels:
+            if ahead and is_one_pass:
+                during_build.enter_context(opening_encoder(labelling.model))
             prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
         config = prepared.config
         sources = prepared.files
@@ -268,22 +269,15 @@ async def _demo(
         system.start_clients(mix, threads=threads)
         started_clients = StartedClients(mix, logs, none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
-            started = await _start_once(bus, run, config, sources, finish_passes)
+            started = await _start_once(bus, run, config, sources, mix, finish_passes)
             on_started()
             # Erase the live display at the end, so that the summary stands out.
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
-            await record_demo(bus, display.view, out / RECORDING)
-            await asyncio.to_thread(keep_for_export, sources, out / DATA_FOLDER)
-            saved = await save_report(bus, run, out, clients=mix, photos=True, recording=out)
-            # Each export of a pretrained model repeats its large frozen layers, so the main job writes only one. The
-            # recording has the trained layers of every round.
-            is_main_job = is_pretrained and saved.report.agreement is not None and saved.view.has.user_figures
-            models = written_models(saved.view, with_newest=not is_main_job)
-            for folder, number in models.items():
-                await export_round(bus, started, number, out, folder)
-            about_labels = await listed_labels(bus, started)
+            saved, models, about_labels = await write_results(
+                bus, display.view, sources, mix, out, is_pretrained=is_pretrained
+            )
     console.print()
     print_warnings(saved.report.warnings)
     console.print(*closing_lines(saved, out, models), sep="\n", soft_wrap=True)
@@ -293,7 +287,7 @@ async def _demo(
 
 
 async def _start_once(
-    bus: Bus, run: str, config: RunConfig, sources: RunSources, finish_passes: Wait | None
+    bus: Bus, run: str, config: RunConfig, sources: RunSources, mix: ClientMix, finish_passes: Wait | None
 ) -> RunStarted:
     """Start the run and its first round, unless that happened before an interruption."""
     stored = await bus.find(events_of_type(RunStarted.TYPE, run))
@@ -301,7 +295,7 @@ async def _start_once(
         started = stored.event.data
     else:
         with busy_with("storing data and model"):
-            objects = await store_sources(bus, config, sources)
+            objects = await store_for_demo(bus, config, sources, mix)
         if finish_passes:
             # The run's labeller would begin with the same photos.
             await finish_passes()

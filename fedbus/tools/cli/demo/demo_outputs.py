@@ -1,10 +1,11 @@
-"""Write the results of ``fedbus demo`` into its folder: the recording and the models."""
+"""Write the results of ``fedbus demo`` into its folder: the recording, the report and the models."""
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import RunStarted
@@ -18,12 +19,16 @@ from fedbus.data.wording import size_text
 from fedbus.tools.analysis.model_export import check_model_outputs, write_model
 from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.tools.analysis.run_outputs import check_run_outputs
+from fedbus.tools.analysis.saved_report import SavedReport, save_report
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.cli.demo.demo_objects import store_whole_model
 from fedbus.tools.cli.shared.console import console
+from fedbus.tools.cli.shared.listed_labels import listed_labels
+from fedbus.tools.cli.shared.progress_bar import busy_with
 from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
-from fedbus.tools.run_control.run_lookup import DATA_FOLDER
+from fedbus.tools.run_control.run_lookup import DATA_FOLDER, RECORDING
 from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.views.run import RunView
 
 MOST_RECORDED_BYTES = 256 << 20
@@ -45,6 +50,48 @@ def check_demo_outputs(out: Path) -> None:
 
 def _linked_files(folder: Path) -> list[Path]:
     return [path for path in sorted(folder.glob("*")) if path.is_file() and path.name != RECEIPT]
+
+
+class Results(NamedTuple):
+    """What a demo has written: its report, the round of the model in each folder, and lines on its list of labels."""
+
+    saved: SavedReport
+    models: dict[Path, int]
+    about_labels: list[str]
+
+
+async def write_results(
+    bus: Bus, view: RunView, sources: RunSources, mix: ClientMix, out: Path, *, is_pretrained: bool
+) -> Results:
+    """Write all files of a run that has ended."""
+    started = view.started
+    assert started is not None
+    models = written_models(view, with_newest=False)
+
+    async def export(rounds: dict[Path, int]) -> None:
+        for folder, number in rounds.items():
+            await export_round(bus, started, number, out, folder)
+
+    async def document() -> tuple[SavedReport, list[str]]:
+        about_labels = await listed_labels(bus, started)
+        await record_demo(bus, view, sources.artifacts, out / RECORDING)
+        await asyncio.to_thread(keep_for_export, sources, out / DATA_FOLDER)
+        return await save_report(bus, view.run, out, clients=mix, photos=True, recording=out), about_labels
+
+    with busy_with("writing recording, report and model"):
+        # Each takes a core for seconds. Neither is lost if the other fails.
+        documented, failure = await asyncio.gather(document(), export(models), return_exceptions=True)
+        if isinstance(documented, BaseException):
+            raise documented
+        if failure is not None:
+            raise failure
+        saved, about_labels = documented
+        # Each export of a pretrained model repeats its large frozen layers, so the main job writes only one. The
+        # recording has the trained layers of every round.
+        is_main_job = is_pretrained and saved.report.agreement is not None and saved.view.has.user_figures
+        all_models = written_models(saved.view, with_newest=not is_main_job)
+        await export(dict(all_models.items() - models.items()))
+    return Results(saved, all_models, about_labels)
 
 
 def written_models(view: RunView, *, with_newest: bool = True) -> dict[Path, int]:
@@ -90,7 +137,7 @@ def keep_for_export(sources: RunSources, data_folder: Path) -> None:
                 target.rmdir()
 
 
-async def record_demo(bus: Bus, view: RunView, path: Path, artifacts: Path = Path()) -> None:
+async def record_demo(bus: Bus, view: RunView, artifacts: Path, path: Path) -> None:
     """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
     assert view.started is not None
     parameters = view.started.base_model.size // 4  # A parameter is a float32.

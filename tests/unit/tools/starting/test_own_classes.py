@@ -218,13 +218,12 @@ def test_the_start_says_that_a_labeller_sees_only_the_crop_of_a_prepared_dataset
 
 @pytest.mark.large
 @pytest.mark.usefixtures("server")
-def test_the_start_says_that_a_labeller_labels_photos_that_are_all_sorted(shop: Path, tmp_path: Path) -> None:
+def test_class_folders_give_true_labels_even_if_no_photo_is_loose(shop: Path, tmp_path: Path) -> None:
     for thing in ("apple", "leek"):
         write_photos(tmp_path / "photos" / thing, thing, range(0, 60, 6))
-    notes: list[str] = []
-    preparer = RunPreparer(PreparationListener(notes.append), tmp_path / "out")
-    assert preparer.prepare(request(shop, {"data": tmp_path / "photos"})).files.true_labels == ()
-    assert any("all training photos are in folders" in note for note in notes)
+    preparer = RunPreparer(PreparationListener(), tmp_path / "out")
+    files = preparer.prepare(request(shop, {"data": tmp_path / "photos"})).files
+    assert len(files.true_labels) == len(manifest_in(files.users).entries) == 16
 
 
 @pytest.mark.large
@@ -308,10 +307,13 @@ def test_siglip_is_the_default_of_teacher_and_student(
     assert (draft.get(fields.MODEL), draft.get(fields.LABELLER), draft.get(fields.LABEL_MODEL)) == expected
 
 
-@pytest.mark.parametrize("total", [1, 7, 39, 211, 419, 1_777])
-def test_all_photos_are_used(total: int) -> None:
+@pytest.mark.parametrize(
+    ("total", "chosen"),
+    [*((total, {}) for total in (1, 7, 39, 211, 419, 1_777)), (57, {"users": 8}), (57, {"examples": 8})],
+)
+def test_all_photos_are_used(total: int, chosen: dict[str, int]) -> None:
     sample = manifest_in(DEFAULT_USERS_DATA)
-    users, examples, _ = partition_of_all(sample.model_copy(update={"entries": sample.entries[:total]}))
+    users, examples, _ = partition_of_all(sample.model_copy(update={"entries": sample.entries[:total]}), **chosen)
     assert users * (examples - 1) < total <= users * examples
 
 

@@ -100,6 +100,12 @@ async def test_photos_keep_their_sides_and_their_labels(shop: Path, out: Path, s
     assert f"taking 10 of your labels from {LabelList.of_folder(NAME).path}" in later.said
 
 
+async def test_the_same_photos_keep_their_order_so_that_a_run_can_continue(shop: Path, out: Path) -> None:
+    await Run(shop, out).review(3)
+    write(shop, range(35, 45))
+    assert Run(shop, out).trained == Run(shop, out.with_name("again")).trained
+
+
 def test_without_a_list_the_content_decides(shop: Path, out: Path) -> None:
     first = Run(shop, out)
     shutil.rmtree(ReviewSettings().review_folder)

@@ -4,13 +4,22 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from fedbus.bus.process.outputs import OutputTakenError
-from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
+from fedbus.tools.cli.demo.demo_folder import (
+    LOG_FOLDER,
+    STATE_FOLDER,
+    demo_folder,
+    keep_or_restart,
+    remove_earlier_logs,
+)
 from fedbus.tools.run_control.run_lookup import RECORDING
+from fedbus.tools.run_control.run_sources import RunSources, TrueLabel
 from tests.support.folders import content_of, names_in
 
 
@@ -19,6 +28,21 @@ def test_only_the_second_demo_in_a_folder_warns(tmp_path: Path, capsys: pytest.C
         with demo_folder(tmp_path, {}):
             assert ("results of an earlier run" in "".join(capsys.readouterr())) == warns
             (tmp_path / RECORDING).touch()
+
+
+def test_an_interrupted_run_starts_again_if_its_labels_or_examples_have_changed(tmp_path: Path) -> None:
+    record = tmp_path / STATE_FOLDER / "command.json"
+    broker = tmp_path / STATE_FOLDER / "nats"
+    no_process = 2**31 - 1
+    plain = RunSources()
+    labelled = replace(plain, true_labels=(TrueLabel(0, 1, is_reviewed=True),))
+    swapped = replace(labelled, users=plain.evaluated_on)
+    for sources, continues in (plain, False), (plain, True), (labelled, False), (labelled, True), (swapped, False):
+        with suppress(KeyboardInterrupt), demo_folder(tmp_path, {}) as demo:
+            assert keep_or_restart(demo, sources) == broker.exists() == continues
+            broker.mkdir(exist_ok=True)
+            raise KeyboardInterrupt
+        record.write_text(json.dumps(json.loads(record.read_text()) | {"process": no_process}))
 
 
 def test_only_the_logs_of_an_earlier_demo_are_removed(tmp_path: Path) -> None:
