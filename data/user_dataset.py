@@ -32,7 +32,7 @@ HEADER_BYTES = 4_096
 _LENGTH_BYTES = 8
 """Bytes of the integer before a safetensors header, which is its length."""
 _LABELS = "labels"
-_TYPES = {"U8": np.dtype("u1"), "F32": np.dtype("<f4"), "I32": np.dtype("<i4"), "I64": np.dtype("<i8")}
+_TYPES = {"U8": "u1", "F32": "<f4", "I32": "<i4", "I64": "<i8"}
 """The types of examples and labels, by their names in a safetensors header."""
 
 
@@ -98,7 +98,7 @@ def encode_blocks(
     if labels is not None:
         of_labels = labels.astype("<i8").tobytes()
         tensors[_LABELS] = {"dtype": "I64", "shape": shape[:1], "data_offsets": [0, len(of_labels)]}
-    (type_name,) = (key for key, known in _TYPES.items() if known == dtype)
+    (type_name,) = (key for key, known in _TYPES.items() if np.dtype(known) == dtype)
     tensors[name] = {"dtype": type_name, "shape": shape, "data_offsets": [len(of_labels), len(of_labels) + size]}
     header = json.dumps(tensors, separators=(",", ":")).encode()
     header += b" " * (-len(header) % _LENGTH_BYTES)

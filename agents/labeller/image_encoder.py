@@ -39,7 +39,7 @@ class ImageEncoder:
     def features(self, images: Sequence[NDArray[np.uint8]]) -> NDArray[np.float32]:
         """Return the features [n, width] of grey or coloured images of any size. Several threads may call this."""
         pictures = [as_picture(image).convert("RGB").resize(self._size, _RESAMPLING) for image in images]
-        return self._engine.features(self._task_type.inputs(np.stack(pictures)))
+        return self._engine.features(self._task_type.inputs(np.array(pictures)))
 
 
 @lru_cache(maxsize=1)

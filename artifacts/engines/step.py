@@ -66,7 +66,7 @@ class StepEngine(SessionEngine):
     def use_fastest_runtime(self, callers: int = 1) -> str | None:
         """Choose the runtime of the frozen backbone before its first use. Return its name, or None for onnxruntime.
 
-        `callers` is the number of threads that will call `features` at the same time. A runtime gives each call one core.
+        `callers` is the number of threads that will call `features` at the same time. A runtime gives each a core.
         """
         self._runtime = fastest_runtime(self.manifest)
         self._callers = callers

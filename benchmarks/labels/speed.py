@@ -84,8 +84,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as name:
         times_in(Path(name, "warm-up"), *few, options)
         first, again, plain = times_in(Path(name, "timed"), *photos, options)
-    report("labels-first-time", ours=first, reference=plain, unit="s", goal="at most 0.5", options=options)
-    report("labels-again", ours=again, reference=first, unit="s", goal="at most 0.15", options=options)
+    typed = " ".join(options)
+    report("labels-first-time", ours=first, reference=plain, unit="s", goal="at most 0.5", options=typed)
+    report("labels-again", ours=again, reference=first, unit="s", goal="at most 0.15", options=typed)
 
 
 if __name__ == "__main__":

@@ -74,8 +74,8 @@ def write_peer(model: str, calibration: Floats, folder: Path) -> Path:
     converted = openvino.convert_model(StockEncoder(model).eval(), example_input=example, input=list(example.shape))
     openvino.save_model(converted, exact, compress_to_fp16=False)
     np.save(photos, calibration)
-    program = [python_of("nncf"), PEERS / "nncf" / "quantize.py"]
-    subprocess.run([*program, exact, photos, result], check=True, stdout=subprocess.DEVNULL)
+    program = PEERS / "nncf" / "quantize.py"
+    subprocess.run([python_of("nncf"), program, exact, photos, result], check=True, stdout=subprocess.DEVNULL)
     return result
 
 

@@ -42,7 +42,8 @@ export function Progress({ session }: { session: Session }): JSX.Element {
 function nextStep({ advice, review, corrections }: Session, given: number): string {
   if (!hasOrder(review.photos, corrections)) return 'Confirm or correct labels, then run your command again.';
   if (advice.changed === null) return 'The most useful photos come first. Label some, then run your command again.';
-  if (given < GOOD_START) return `The most useful photos come first. Label about ${GOOD_START}, then run your command again.`;
+  if (given < GOOD_START)
+    return `The most useful photos come first. Label about ${GOOD_START}, then run your command again.`;
   return 'Stop when your labels change few guesses. To train with them, run your command again.';
 }
 

@@ -269,7 +269,7 @@ async def _demo(
         system.start_clients(mix, threads=threads)
         started_clients = StartedClients(mix, logs, none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
-            started = await _start_once(bus, run, config, sources, mix, finish_passes)
+            await _start_once(bus, run, config, sources, mix, finish_passes)
             on_started()
             # Erase the live display at the end, so that the summary stands out.
             with run_display(run, stays=False) as display:
@@ -288,19 +288,16 @@ async def _demo(
 
 async def _start_once(
     bus: Bus, run: str, config: RunConfig, sources: RunSources, mix: ClientMix, finish_passes: Wait | None
-) -> RunStarted:
+) -> None:
     """Start the run and its first round, unless that happened before an interruption."""
-    stored = await bus.find(events_of_type(RunStarted.TYPE, run))
-    if stored is not None and isinstance(stored.event.data, RunStarted):
-        started = stored.event.data
-    else:
+    if await bus.find(events_of_type(RunStarted.TYPE, run)) is None:
         with busy_with("storing data and model"):
             objects = await store_for_demo(bus, config, sources, mix)
         if finish_passes:
             # The run's labeller would begin with the same photos.
             await finish_passes()
         close_encoder()
-        started = await start_run(bus, run, config, objects)
+        await start_run(bus, run, config, objects)
     request = RoundStarted(run=run, round=1, while_labelling=config.labelling.provider == _REMOTE_LABELLER)
     if starts_early(config, request):
         _print("the demo trains the first users while the others are being labelled")
@@ -309,7 +306,6 @@ async def _start_once(
     # A continued demo may have requested the round already. The first request counts.
     with suppress(ConflictingEventError):
         await bus.publish(request)
-    return started
 
 
 def _print(line: str) -> None:
