@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import numpy as np
 
 from fedbus.agents.core.labels.similarity import Indices
-from fedbus.agents.core.labels.teaching import NO_CLASS, Teaching
+from fedbus.agents.core.labels.teaching import NO_CLASS, Lesson, Teaching
 from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.data.class_names import ClassLookup
 from fedbus.tools.review.messages import Advice
@@ -41,8 +41,13 @@ class Adviser:
         self._lookup = ClassLookup(self.run.classes)
         self._index_of = {name: index for index, name in enumerate(self.run.classes)}
         self._own = [self._index_of.get(entry.label or "") for entry in self.entries]
+        self._in_folders = {
+            index: own
+            for index, (entry, own) in enumerate(zip(self.entries, self._own, strict=True))
+            if entry.given_by == "folder" and own is not None
+        }
         self._guesses: dict[frozenset[tuple[int, int]], Indices] = {}
-        """Those of the last calls, by their labels. Later calls compare theirs with them."""
+        """Those of the last calls, by a person's labels. Later calls compare theirs with them."""
 
     def prepare(self) -> None:
         """Compare the photos now, so that the first label need not wait for that."""
@@ -57,17 +62,18 @@ class Adviser:
         """Return what follows from the corrections. The photo at which the person is looking stays in front."""
         ordered = sorted(corrections.items(), key=lambda pair: pair[1].number)
         corrected = [(photo, self._index_of[name]) for photo, newest in ordered if (name := self.class_of(newest))]
-        labels = self._labels(dict(corrected))
+        given = self._by_index(dict(corrected))
+        labels = self._in_folders | given
         in_front = [index for index, entry in enumerate(self.entries) if entry.photo == looking_at]
-        lesson = self._teaching.after(labels)
+        lesson = self._after(given)
         guesses = list(self._own)
         changed = None
         if self._teaching.carries_over:
             for index, guess in enumerate(lesson.guesses.tolist()):
                 if index not in labels:
                     guesses[index] = None if guess == NO_CLASS else guess
-            self._keep(labels, lesson.guesses)
-            differs = lesson.guesses != self._guesses_after(self._labels(dict(corrected[:-LAST_LABELS])))
+            self._keep(given, lesson.guesses)
+            differs = lesson.guesses != self._guesses_after(self._by_index(dict(corrected[:-LAST_LABELS])))
             changed = np.count_nonzero(np.delete(differs, list(labels)))
         return Advice(
             listing=self.listing,
@@ -82,19 +88,16 @@ class Adviser:
         """Return the names of the guesses."""
         return [None if guess is None else self.run.classes[guess] for guess in advice.guesses]
 
-    def _labels(self, corrected: Mapping[str, int]) -> _Labels:
-        """Return these classes of photos, and those of the folders."""
-        labels = {}
-        for index, (entry, own) in enumerate(zip(self.entries, self._own, strict=True)):
-            if entry.photo in corrected:
-                labels[index] = corrected[entry.photo]
-            elif entry.given_by == "folder" and own is not None:
-                labels[index] = own
-        return labels
+    def _by_index(self, corrected: Mapping[str, int]) -> _Labels:
+        return {index: corrected[entry.photo] for index, entry in enumerate(self.entries) if entry.photo in corrected}
+
+    def _after(self, given: _Labels) -> Lesson:
+        """Return the lesson of a person's labels and of those of the folders, as the next run will find it."""
+        return self._teaching.after(self._in_folders | given, in_folders=self._in_folders.keys() - given.keys())
 
     def _guesses_after(self, labels: _Labels) -> Indices:
         kept = self._guesses.get(frozenset(labels.items()))
-        guesses = self._teaching.after(labels).guesses if kept is None else kept
+        guesses = self._after(labels).guesses if kept is None else kept
         self._keep(labels, guesses)
         return guesses
 

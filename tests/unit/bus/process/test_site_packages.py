@@ -29,6 +29,8 @@ EXCUSED = {
     "fedbus.data.tokens": {"huggingface_hub", "transformers"},
     # The error for such a file names the package, when the site starts.
     "fedbus.data.formats.arrays": {"h5py", "scipy", "torch"},
+    # Only a machine that has OpenVINO gets there.
+    "fedbus.artifacts.engines.step": {"fedbus.artifacts.engines.openvino_encoder"},
 }
 """Imports inside functions that no extra has to satisfy, by the importing module."""
 ALWAYS_THERE = {"fedbus", "pydantic_core", "wire", *sys.stdlib_module_names}
