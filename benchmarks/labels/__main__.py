@@ -25,17 +25,23 @@ from benchmarks.scenario.judge import Judge
 from benchmarks.tables import sklearn
 from fedbus.agents.core.learning.class_sums import unit_rows
 from fedbus.agents.core.schemas.run_config import SIGLIP
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.decoding import read_image
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 
-BACKBONES = {"SigLIP 2": SIGLIP, "ViT-base": DEFAULT_MODEL, "dinov2-small": "facebook/dinov2-small"}
+BACKBONES = {
+    "SigLIP 2": SIGLIP,
+    "ViT-base": DEFAULT_MODEL,
+    "dinov2-small": "facebook/dinov2-small",
+    "MobileNetV3": FEW_PHOTOS_MODEL,
+}
 DRAWN_SHARE = 0.9
 TRUE_LABELS_PER_CLASS = 5
 FEW, MORE = 20, 50
 """A person labels so many photos."""
 _FORMAT = ImageFormat(size=224, channels=3)
-"""The input of all three backbones."""
+"""The input of all backbones."""
 Figures = dict[str, dict[str, list[float]]]
 """The value of each seed, by the table and the row."""
 

@@ -19,10 +19,10 @@ from pathlib import Path
 from statistics import median
 
 from benchmarks.common import report, write
-from benchmarks.labels.__main__ import print_table
+from benchmarks.labels.__main__ import BACKBONES, print_table
 from benchmarks.labels.sets import SETS
 from benchmarks.students import folder, one_photo
-from benchmarks.students.runs import STUDENTS, WORK, trained
+from benchmarks.students.runs import WORK, trained
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.tools.analysis.model_export import INFERENCE
 
@@ -71,7 +71,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("clones", type=Path)
     parser.add_argument("parts", nargs="+", choices=("accuracy", "photo", "folder", "memory"))
-    parser.add_argument("--students", nargs="+", choices=STUDENTS, default=list(STUDENTS))
+    parser.add_argument("--students", nargs="+", choices=BACKBONES, default=list(BACKBONES))
     arguments = parser.parse_args()
     clones, parts, students = arguments.clones, arguments.parts, arguments.students
     if "accuracy" in parts:

@@ -9,18 +9,16 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
+from benchmarks.labels.__main__ import BACKBONES
 from benchmarks.labels.sets import SETS
 from benchmarks.labels.speed import ROOT, lay_out
 from fedbus.agents.core.schemas.run_config import SIGLIP
-from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
 from fedbus.tools.analysis.file_score import score_file
 from fedbus.tools.analysis.model_export import INFERENCE
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 
 WORK = ROOT / "build" / "students"
-STUDENTS = {"dinov2-small": "facebook/dinov2-small", "MobileNetV3": FEW_PHOTOS_MODEL, "ViT-base": DEFAULT_MODEL}
 FEDBUS = (sys.executable, "-m", "fedbus")
 
 
@@ -57,7 +55,7 @@ def trained(name: str, set_name: str, clones: Path) -> Student:
         print(f"training {name} on {set_name}", flush=True)
         classes = ",".join(sorted({*train.values(), *test.values()}))
         demo = ["demo", "--data", "photos", "--classes", classes, "--labeller", f"model:{SIGLIP}"]
-        demo += ["--model", STUDENTS[name], "--clients", "native:2", "--out", name]
+        demo += ["--model", BACKBONES[name], "--clients", "native:2", "--out", name]
         for words in (demo, ["model", "export", name, "--format", "int8", "-o", student.small.name]):
             subprocess.run([*FEDBUS, *words], cwd=folder, check=True, stdout=subprocess.DEVNULL)
     return student
