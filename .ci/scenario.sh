@@ -127,13 +127,13 @@ else
 fi
 case $options in *--model*) model="your model" downloads="your model" setup=setup-export ;; esac
 case $options in *--labeller*model:* | *--label-model*) setup=setup-export ;; esac
-if $has_classes; then teacher=${labeller:-$SIGLIP}; else teacher=$labeller; fi
+if $has_classes || [ -z "$photos" ]; then teacher=${labeller:-$SIGLIP}; else teacher=$labeller; fi
 case $teacher in
 "") downloads="$downloads, ConvNeXt-tiny (115 MB)" ;;
 "$SIGLIP") [ "$model" = "SigLIP 2" ] || downloads="$downloads, SigLIP 2 (1.5 GB)" models_gb=3 ;;
 model:*) setup=setup-export ;;
 esac
-[ -n "$photos" ] || downloads="$downloads, pictures from Debian (300 MB)"
+[ -n "$photos" ] || downloads="$downloads, pictures from Debian (16 MB)"
 
 # Only SigLIP is built without PyTorch.
 packages="packages (400 MB)" packages_gb=2 with_cuda=""

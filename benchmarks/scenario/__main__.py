@@ -1,8 +1,8 @@
 """Measure the true accuracy of the main job: ``python -m benchmarks.scenario --shop FOLDER --others FOLDER``.
 
 Each run is a simulation with the defaults of ``fedbus demo``, except for what its row names. A seed deals the photos to
-other users. The tables have the last model and not the best one, so the held-out photos choose nothing. The table
-``parts`` also has heads that need no federated training.
+other users. The tables have the last model and not the best one, so the held-out photos choose nothing. The tables
+``parts`` and ``example`` also have heads that need no federated training.
 
 The first call labels all photos and computes their frozen layers, which takes about an hour on two cores. Later calls
 find both in the cache.
@@ -34,7 +34,7 @@ from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.scenario.photos import example_photos
+from fedbus.tools.scenario.photos import TEACHER, example_photos
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.request import DEMO, RunRequest
@@ -44,6 +44,7 @@ _TWENTY_USERS = {"users": 20, "examples_per_user": 20}
 _FEDAVG = {"strategy": "fedavg"}
 _NO_COPIES = {"training": {"augmentations": 0}}
 PARTS = "parts"
+EXAMPLE = "example"
 DEFAULTS = "the defaults"
 ROWS: dict[str, dict[str, Settings]] = {
     PARTS: {
@@ -56,10 +57,7 @@ ROWS: dict[str, dict[str, Settings]] = {
         "5 users": {"users": 5, "examples_per_user": 20},
         "100 users with 4 photos": {"users": 100, "examples_per_user": 4},
     },
-    "example": {
-        "5 users": {"users": 5, "examples_per_user": 20},
-        "100 users": {"users": 100, "examples_per_user": 20},
-    },
+    EXAMPLE: {DEFAULTS: {"users": 100, "examples_per_user": 20}},
 }
 """The settings of each simulated row of each table."""
 RAISED_BY = 3.0
@@ -159,8 +157,11 @@ def rows_of(name: str, outcome: Outcome, others: Path) -> dict[str, Figures]:
 
 def measure_table(table: str, arguments: argparse.Namespace, folder: Path) -> Results:
     """Lay out the photos of a table in a folder, and return its figures."""
-    photos = example_photos() if table == "example" else shop.lay_out(arguments.shop, folder, shop.imagenet_class)
-    job = {"sources": {"model": DEFAULT_MODEL, "data": photos}, "labelling": {"provider": f"model:{CONVNEXT}"}}
+    if table == EXAMPLE:
+        photos, teacher = example_photos(), TEACHER
+    else:
+        photos, teacher = shop.lay_out(arguments.shop, folder, shop.imagenet_class), CONVNEXT
+    job = {"sources": {"model": DEFAULT_MODEL, "data": photos}, "labelling": {"provider": f"model:{teacher}"}}
     results: Results = defaultdict(list)
     for seed in range(arguments.seeds):
         with closing(RunPreparer()) as preparer:
@@ -192,11 +193,13 @@ def print_table(name: str, results: Results) -> None:
 def main() -> None:
     """Measure and print each table."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--shop", type=Path, required=True, help=shop.HELP)
+    parser.add_argument("--shop", type=Path, help=shop.HELP)
     parser.add_argument("--others", type=Path, required=True, help=OTHERS_HELP)
     parser.add_argument("--tables", nargs="+", choices=ROWS, default=list(ROWS))
     parser.add_argument("--seeds", type=int, default=3)
     arguments = parser.parse_args()
+    if not arguments.shop and arguments.tables != [EXAMPLE]:
+        parser.error(f"--shop is required, except with --tables {EXAMPLE}")
     for name in arguments.tables:
         with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder:
             results = measure_table(name, arguments, Path(folder))

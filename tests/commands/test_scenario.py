@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -113,6 +114,13 @@ def test_torch_is_installed_only_for_other_models_than_siglip(
     _, said = make_scenario(f"PHOTOS={tmp_path}/photos", f"MAKE={make}", *variables, OPENAI_API_KEY="any")
     assert f"makes {target}." in said
     assert ("PyTorch" in said) == (target == "setup-export")
+
+
+@pytest.mark.skipif(not shutil.which("apt-get"), reason="the example photos need apt-get")
+def test_the_example_announces_its_own_teacher() -> None:
+    _, said = make_scenario("MAKE=false")
+    assert "ViT-base (350 MB), SigLIP 2 (1.5 GB), pictures from Debian" in said
+    assert "ConvNeXt" not in said
 
 
 @pytest.mark.parametrize(("target", "has_tools"), [("setup-export", False), ("setup-dev", True)])

@@ -21,7 +21,7 @@ from fedbus.tools.cli.shared.interruption import INTERRUPTED
 from fedbus.tools.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.scenario.own_photos import JobSize, own_photos
-from fedbus.tools.scenario.photos import example_photos
+from fedbus.tools.scenario.photos import TEACHER, example_photos
 from fedbus.tools.starting.given_classes import given_classes
 
 MOST_EXAMPLES = 1_000
@@ -36,7 +36,8 @@ def demo_arguments(words: Sequence[str]) -> list[str]:
     # With own classes, the demo has defaults for both.
     if not given.classes:
         model = model or DEFAULT_MODEL
-        labeller = labeller or f"model:{CONVNEXT}"
+        teacher = CONVNEXT if given.from_folder else TEACHER
+        labeller = labeller or f"model:{teacher}"
     if labeller == "openai":
         check_provider(labeller, LabellerSettings())
     if given.from_folder:

@@ -1,7 +1,7 @@
 """Write the example photos: ``python -m fedbus.tools.scenario.photos FOLDER``.
 
-The folder gets ``train/CLASS/`` with the users' photos, and ``test/CLASS/`` with the held-out ones. Some classes are
-held out whole, so that a run can tell what training does to classes that no user had.
+The folder gets ``train/CLASS/`` with the users' photos, and ``test/CLASS/`` with the held-out ones. All show emoji. The
+held-out ones are from a set that no user has, so a model cannot score by remembering a drawing.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import tempfile
 import zlib
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count as numbers
@@ -19,106 +18,97 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.data.formats.part_names import TEST, TRAIN
 from fedbus.tools.cli.shared.console import print_progress
 from fedbus.tools.cli.shared.progress_bar import progress_bar
-from fedbus.tools.scenario.camera import photo, read_thing, read_wallpaper
-from fedbus.tools.scenario.pictures import example_folder, things, wallpapers
+from fedbus.tools.scenario.camera import photo
+from fedbus.tools.scenario.pictures import CLASSES, EMOJIONE, NOTO, SYMBOLA, EmojiSet, example_folder, read_drawing
 
+TEACHER = SIGLIP
+"""The labeller of these photos. ConvNeXt-tiny knows drawings no better than ViT-base does."""
+SETS_OF_USERS = (EMOJIONE, SYMBOLA)
+HELD_OUT_SETS = (NOTO,)
 FULL_SIZE = 2_500
 """Photos of the main job: 20 for each of 100 users, and the held-out ones."""
 HELD_OUT_SHARE = 0.2
-"""Share of the photos that no user gets, and also of the classes."""
-UNSEEN_SHARE = 0.4
-"""Share of the held-out photos that show classes that no user has."""
+"""Share of the photos that no user gets."""
 PHOTOS_OF_A_CLASS = 9
 """Least mean number of photos of a class. A small job shows fewer classes, so that its users can still teach some."""
-EDITION = 1
+EDITION = 2
 """Part of the name of cached photos. Increase it when the photos change."""
 
 
 class Shot(NamedTuple):
-    """One of the photos of a thing. ``thing`` is the file with its picture."""
+    """One of the photos of an emoji."""
 
-    thing: Path
-    class_name: str
+    emoji: str
+    emoji_set: EmojiSet
     number: int
 
     @property
     def path(self) -> Path:
         """The photo's file, in a folder with the name of its class."""
-        return Path(self.class_name, f"{self.thing.stem}-{self.number}.jpg")
+        return Path(CLASSES[self.emoji], f"{self.emoji_set.name}-{self.emoji.replace(' ', '-')}-{self.number}.jpg")
 
 
 class PhotoSplit(NamedTuple):
-    """The users' photos, further photos of their classes, and photos of classes that no user has."""
+    """The users' photos, and photos of other drawings of the same classes."""
 
     users: list[Shot]
-    same_classes: list[Shot]
-    unseen_classes: list[Shot]
+    held_out: list[Shot]
 
 
 def split_photos(count: int, seed: int = 0) -> PhotoSplit:
-    """Choose ``count`` photos, at least two. The seed decides which classes are held out whole."""
-    classes = sorted(set(things().values()))
-    np.random.default_rng(seed).shuffle(classes)
-    shown = classes[: max(2, count // PHOTOS_OF_A_CLASS)]
-    unseen_classes = max(1, round(len(shown) * HELD_OUT_SHARE))
-    held_out_photos = count - int(count * (1 - HELD_OUT_SHARE))
-    unseen_photos = int(held_out_photos * UNSEEN_SHARE)
-    of_seen = _in_turns(shown[unseen_classes:])
+    """Choose ``count`` photos, at least two. The seed decides which classes a small job shows."""
+    emoji = sorted(CLASSES)
+    np.random.default_rng(seed).shuffle(emoji)
+    shown = emoji[: max(2, count // PHOTOS_OF_A_CLASS)]
+    of_users = int(count * (1 - HELD_OUT_SHARE))
     return PhotoSplit(
-        users=list(islice(of_seen, count - held_out_photos)),
-        same_classes=list(islice(of_seen, held_out_photos - unseen_photos)),
-        unseen_classes=list(islice(_in_turns(shown[:unseen_classes]), unseen_photos)),
+        users=list(islice(_in_turns(shown, SETS_OF_USERS), of_users)),
+        held_out=list(islice(_in_turns(shown, HELD_OUT_SETS), count - of_users)),
     )
 
 
-def _in_turns(classes: Sequence[str]) -> Iterator[Shot]:
-    """Yield the first photo of each class, then the second, and so on. The things of a class take turns too."""
-    by_class = defaultdict(list)
-    for thing, name in things().items():
-        by_class[name].append(thing)
+def _in_turns(shown: Sequence[str], sets: Sequence[EmojiSet]) -> Iterator[Shot]:
+    """Yield the first photo of each drawing, then the second, and so on."""
     for number in numbers(1):
-        for name in classes:
-            choices = by_class[name]
-            yield Shot(choices[number % len(choices)], name, number)
+        for emoji_set in sets:
+            for emoji in shown:
+                yield Shot(emoji, emoji_set, number)
 
 
-def write_photos(folder: Path, split: PhotoSplit, *, series: int = 0) -> None:
-    """Write the photos into a folder. Another ``series`` shows the things in other positions, sizes and angles."""
+def write_photos(folder: Path, split: PhotoSplit) -> None:
+    """Write the photos into a folder."""
     shots = {folder / TRAIN / shot.path: shot for shot in split.users}
-    shots |= {folder / TEST / shot.path: shot for shot in split.same_classes + split.unseen_classes}
-    shown = {shot.thing for shot in shots.values()}
+    shots |= {folder / TEST / shot.path: shot for shot in split.held_out}
+    shown = {(shot.emoji, shot.emoji_set) for shot in shots.values()}
+    drawings = {(emoji, emoji_set): read_drawing(emoji, emoji_set) for emoji, emoji_set in shown}
+
+    def write(path: Path) -> None:
+        shot = shots[path]
+        # A photo does not depend on the split, so jobs of all sizes share their labels and features.
+        random = np.random.default_rng(zlib.crc32(path.name.encode()))
+        path.parent.mkdir(parents=True, exist_ok=True)
+        photo(drawings[shot.emoji, shot.emoji_set], random).save(path, quality=90)
+
     with ThreadPoolExecutor(available_cores()) as pool, progress_bar("making photos", len(shots)) as progress:
-        backgrounds = list(pool.map(read_wallpaper, wallpapers()))
-        cut_outs = dict(zip(shown, pool.map(read_thing, shown), strict=True))
-
-        def write(path: Path) -> None:
-            thing, _, number = shots[path]
-            # A photo does not depend on the split, so all splits of a series share their labels and features.
-            random = np.random.default_rng([series, zlib.crc32(thing.stem.encode()), number])
-            behind = backgrounds[random.integers(len(backgrounds))]
-            path.parent.mkdir(parents=True, exist_ok=True)
-            photo(cut_outs[thing], behind, random).save(path, quality=90)
-
         for done, _ in enumerate(pool.map(write, shots), 1):
             progress(done)
-    classes = {shot.class_name for shot in shots.values()}
-    unseen = {shot.class_name for shot in split.unseen_classes}
-    print_progress(f"made {len(shots)} photos of {len(classes)} classes, of which no user gets {len(unseen)}")
+    print_progress(f"made {len(shots)} photos of {len(drawings)} drawings; no user gets a drawing of the test set")
 
 
-def example_photos(count: int = FULL_SIZE, *, seed: int = 0, series: int = 0) -> Path:
+def example_photos(count: int = FULL_SIZE) -> Path:
     """Return a folder with so many photos. Write it if it is missing."""
-    folder = example_folder() / f"photos{EDITION}-{count}-{series}-{seed}"
+    folder = example_folder() / f"photos{EDITION}-{count}"
     if folder.exists():
         return folder
     folder.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
         written = Path(scratch, "photos")
-        write_photos(written, split_photos(count, seed), series=series)
+        write_photos(written, split_photos(count))
         # Another command may have been faster.
         if not folder.exists():
             written.rename(folder)
@@ -132,7 +122,7 @@ def main() -> None:
     parser.add_argument("--count", type=int, default=FULL_SIZE)
     parser.add_argument("--seed", type=int, default=0)
     arguments = parser.parse_args()
-    write_photos(arguments.folder, split_photos(arguments.count, arguments.seed), series=arguments.seed)
+    write_photos(arguments.folder, split_photos(arguments.count, arguments.seed))
 
 
 if __name__ == "__main__":

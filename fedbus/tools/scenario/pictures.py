@@ -1,22 +1,47 @@
-"""Find the things and wallpapers that ``pictures.toml`` lists, in Debian's packages."""
+"""Read the emoji that ``pictures.toml`` lists, as three independent sets in Debian's packages draw them."""
 
 from __future__ import annotations
 
 import subprocess
 import tempfile
 import tomllib
-from collections.abc import Iterable
+import unicodedata
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
+
+from PIL import Image, ImageDraw, ImageFont
 
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.data.errors import SourceMissingError
 from fedbus.tools.cli.shared.progress_bar import busy_with
 
-PACKAGES = ("tuxpaint-stamps-default", "mate-backgrounds", "plasma-workspace-wallpapers")
+CLASSES: dict[str, str] = tomllib.loads(Path(__file__).with_name("pictures.toml").read_text(encoding="utf-8"))
+"""The class in ImageNet of each emoji, by its name in Unicode."""
 STAMPS = "usr/share/tuxpaint/stamps"
-LISTED = tomllib.loads(Path(__file__).with_name("pictures.toml").read_text(encoding="utf-8"))
 _ADVICE = "use your own photos: make scenario PHOTOS=folder"
+
+
+class EmojiSet(NamedTuple):
+    """The drawings of one maker.
+
+    Attributes:
+        pattern: matches a font, or a folder with a PNG file for each emoji, among the files of the package.
+        font_size: in pixels, or None for a folder.
+    """
+
+    name: str
+    package: str
+    pattern: str
+    font_size: int | None = None
+
+
+EMOJIONE = EmojiSet("emojione", "ruby-gemojione", "usr/share/rubygems-integration/all/gems/gemojione-*/assets/png")
+SYMBOLA = EmojiSet("symbola", "fonts-symbola", "usr/share/fonts/truetype/ancient-scripts/Symbola*.ttf", 256)
+# This font consists of bitmaps, so it has only one size.
+NOTO = EmojiSet("noto", "fonts-noto-color-emoji", "usr/share/fonts/truetype/noto/NotoColorEmoji.ttf", 109)
+PACKAGES = (EMOJIONE.package, SYMBOLA.package, NOTO.package)
 
 
 def example_folder() -> Path:
@@ -24,47 +49,51 @@ def example_folder() -> Path:
     return cache_folder() / "example"
 
 
-def things() -> dict[Path, str]:
-    """Return pictures with a transparent background, each with its class."""
-    stamps = pictures_root() / STAMPS
-    classes = {stamps / f"{stamp}.png": name for stamp, name in LISTED["things"].items()}
-    return {path: classes[path] for path in _existing(classes, "things")}
+def read_drawing(emoji: str, emoji_set: EmojiSet) -> Image.Image:
+    """Return an emoji on a transparent background. Raise SourceMissingError if the packages cannot be had."""
+    character = unicodedata.lookup(emoji)
+    source = _source_of(emoji_set)
+    if emoji_set.font_size is None:
+        with Image.open(source / f"{ord(character):X}.png") as picture:
+            return picture.convert("RGBA")
+    font = ImageFont.truetype(source, emoji_set.font_size)
+    side = 2 * emoji_set.font_size
+    drawing = Image.new("RGBA", (side, side))
+    ImageDraw.Draw(drawing).text((side / 2, side / 2), character, "black", font, anchor="mm", embedded_color=True)
+    # Pillow has multiplied the colours by their opacity, which would leave a dark fringe.
+    return Image.merge("RGBa", drawing.split()).convert("RGBA")
 
 
-def wallpapers() -> list[Path]:
-    """Return the pictures for backgrounds."""
-    shared = pictures_root() / "usr/share"
-    return _existing((shared / name for name in LISTED["wallpapers"]), "wallpapers")
-
-
-def _existing(paths: Iterable[Path], what: str) -> list[Path]:
-    # Other releases of the packages lack some of the files.
-    found = [path for path in paths if path.exists()]
+def _source_of(emoji_set: EmojiSet) -> Path:
+    root = files_of(PACKAGES, example_folder() / "emoji")
+    found = sorted(root.glob(emoji_set.pattern))
     if not found:
-        raise SourceMissingError(f"the packages in {pictures_root()} have none of the example's {what}", hint=_ADVICE)
-    return found
+        raise SourceMissingError(f"the package {emoji_set.package} has no {root / emoji_set.pattern}", hint=_ADVICE)
+    return found[0]
 
 
 def pictures_root() -> Path:
-    """Return the folder with the files of the ``PACKAGES``. Download them if necessary, which needs no root."""
-    unpacked = example_folder() / "debian"
+    """Return the folder with Tux Paint's stamps and the wallpapers, of which benchmarks make photos."""
+    packages = ("tuxpaint-stamps-default", "mate-backgrounds", "plasma-workspace-wallpapers")
+    return files_of(packages, example_folder() / "debian")
+
+
+def files_of(packages: Sequence[str], unpacked: Path) -> Path:
+    """Return the root of the packages' files. Unless they are installed, download them once into ``unpacked``."""
     if unpacked.exists():
         return unpacked
-    if all(Path("/usr/share/doc", package).exists() for package in PACKAGES):
+    if all(Path("/usr/share/doc", package).exists() for package in packages):
         return Path("/")
     unpacked.parent.mkdir(parents=True, exist_ok=True)
-    with (
-        tempfile.TemporaryDirectory(dir=unpacked.parent) as folder,
-        busy_with("downloading pictures from Debian, 300 MB"),
-    ):
-        files = _download(Path(folder))
+    with tempfile.TemporaryDirectory(dir=unpacked.parent) as folder, busy_with("downloading pictures from Debian"):
+        files = _download(packages, Path(folder))
         # Another command may have been faster.
         if not unpacked.exists():
             files.rename(unpacked)
     return unpacked
 
 
-def _download(folder: Path) -> Path:
+def _download(packages: Sequence[str], folder: Path) -> Path:
     """Download the packages into an empty folder. Return the folder with their files."""
     files = folder / "files"
     files.mkdir()
@@ -80,7 +109,7 @@ def _download(folder: Path) -> Path:
 
     apt = ["apt-get", "-q", "-o", f"Dir::State::Lists={folder}/lists", "-o", f"Dir::Cache={folder}"]
     run(*apt, "update")
-    run(*apt, "download", *PACKAGES)
+    run(*apt, "download", *packages)
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda package: run("dpkg-deb", "--extract", package, files), folder.glob("*.deb")))
     return files

@@ -1,54 +1,79 @@
-"""The example photos lie in the folders of their true classes, and do not depend on the split."""
+"""The example photos lie in the folders of their true classes, and no user gets a drawing of the test set."""
 
 from __future__ import annotations
 
 import json
+import zlib
 from pathlib import Path
 
 import pytest
 from huggingface_hub import hf_hub_download
 from PIL import Image
 
-from fedbus.agents.core.schemas.run_config import CONVNEXT
+from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
 from fedbus.data.class_names import FolderLookup, make_unique
+from fedbus.data.errors import SourceMissingError
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.tools.scenario.photos import FULL_SIZE, example_photos, split_photos
-from fedbus.tools.scenario.pictures import LISTED, STAMPS, example_folder, things
+from fedbus.tools.scenario import photos
+from fedbus.tools.scenario.__main__ import demo_arguments
+from fedbus.tools.scenario.photos import FULL_SIZE, HELD_OUT_SETS, SETS_OF_USERS, example_photos, split_photos
+from fedbus.tools.scenario.pictures import CLASSES, NOTO, PACKAGES, EmojiSet, example_folder, read_drawing
 from tests.support.hub import hub_model
 
-pytestmark = pytest.mark.skipif(not Path("/", STAMPS).exists(), reason="needs Debian's package tuxpaint-stamps-default")
+ARE_INSTALLED = all(Path("/usr/share/doc", package).exists() for package in PACKAGES)
 
 
-@pytest.fixture(autouse=True)
-def pictures(own_cache: None) -> None:
-    """Put the installed stamps and one wallpaper where the download would."""
-    root = example_folder() / "debian"
-    wallpaper = root / "usr/share" / LISTED["wallpapers"][0]
-    wallpaper.parent.mkdir(parents=True)
-    Image.radial_gradient("L").save(wallpaper)
-    (root / STAMPS).parent.mkdir()
-    (root / STAMPS).symlink_to(Path("/", STAMPS))
+@pytest.fixture
+def plain_drawings(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Replace each drawing by a rectangle of its own colour, so that nothing is downloaded."""
+
+    def rectangle(emoji: str, emoji_set: EmojiSet) -> Image.Image:
+        colour = zlib.crc32(f"{emoji} {emoji_set.name}".encode()).to_bytes(4)[:3]
+        return Image.new("RGBA", (60, 40), tuple(colour))
+
+    monkeypatch.setattr(photos, "read_drawing", rectangle)
 
 
-def contents(folder: Path) -> dict[str, bytes]:
-    return {path.name: path.read_bytes() for path in folder.glob("*/*/*.jpg")}
+def contents(folder: Path) -> dict[Path, bytes]:
+    return {path.relative_to(folder): path.read_bytes() for path in folder.glob("*/*/*.jpg")}
 
 
-def test_whole_classes_are_held_out() -> None:
-    assert len(things()) == len(LISTED["things"])
-    split = split_photos(FULL_SIZE)
-    assert [len(part) for part in split] == [2000, 300, 200]
-    assert len({shot.path for part in split for shot in part}) == FULL_SIZE
-    of_users, same, unseen = ({shot.path.parent.name for shot in part} for part in split)
-    assert of_users == same
-    assert unseen == set(things().values()) - of_users
+@pytest.mark.parametrize("count", [2, 25, 250, FULL_SIZE, 25_000])
+def test_the_test_set_has_the_users_classes_and_none_of_their_drawings(count: int) -> None:
+    users, held_out = split_photos(count)
+    assert len({shot.path for shot in users + held_out}) == count
+    assert len(users) == count * 4 // 5
+    assert {shot.emoji_set for shot in users}.isdisjoint(shot.emoji_set for shot in held_out)
+    assert {shot.path.parent for shot in held_out} == {shot.path.parent for shot in users}
 
 
-def test_a_photo_depends_on_its_series_and_not_on_the_split() -> None:
+@pytest.mark.usefixtures("plain_drawings")
+def test_a_photo_does_not_depend_on_the_size_of_the_job() -> None:
     few = contents(example_photos(5))
-    assert len(few) == 5
+    assert len(set(few.values())) == 5
     assert few.items() <= contents(example_photos(27)).items()
-    assert few.items().isdisjoint(contents(example_photos(5, series=1)).items())
+
+
+@pytest.mark.usefixtures("plain_drawings")
+@pytest.mark.parametrize(("options", "teacher"), [([], SIGLIP), ([f"--labeller=model:{CONVNEXT}"], CONVNEXT)])
+def test_siglip_labels_the_example_unless_another_teacher_is_named(options: list[str], teacher: str) -> None:
+    command = demo_arguments(["--users=1", *options])
+    assert command[command.index("--model") + 1] == DEFAULT_MODEL
+    assert command[command.index("--labeller") + 1] == f"model:{teacher}"
+
+
+def test_a_package_without_its_font_is_named() -> None:
+    (example_folder() / "emoji").mkdir(parents=True)
+    with pytest.raises(SourceMissingError, match=NOTO.package):
+        read_drawing("banana", NOTO)
+
+
+@pytest.mark.skipif(not ARE_INSTALLED, reason=f"needs Debian's packages {', '.join(PACKAGES)}")
+def test_each_set_has_its_own_drawing_of_each_emoji() -> None:
+    # A font draws the same box for all characters that it lacks.
+    drawings = [read_drawing(emoji, emoji_set) for emoji in CLASSES for emoji_set in SETS_OF_USERS + HELD_OUT_SETS]
+    assert all(drawing.getbbox() for drawing in drawings)
+    assert len({drawing.tobytes() for drawing in drawings}) == len(drawings)
 
 
 @pytest.mark.large
@@ -57,4 +82,4 @@ def test_each_folder_names_exactly_one_class_of_the_model() -> None:
     with hub_model(CONVNEXT):
         config = json.loads(Path(hf_hub_download(DEFAULT_MODEL, "config.json")).read_text())
     lookup = FolderLookup(make_unique(config["id2label"].values()))
-    assert [name for name in things().values() if len(lookup.find(name)) != 1] == []
+    assert [name for name in CLASSES.values() if len(lookup.find(name)) != 1] == []
