@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import atexit
-import ctypes
 import gc
-import sys
 
 THRESHOLD = 20_000
 """Number of new objects after which Python searches for garbage. Its default is 700 or 2,000."""
@@ -30,11 +28,3 @@ def keep_freed_memory() -> None:
     """
     # Allocate 31 MiB, and free them at once.
     bytes(31 << 20)
-
-
-def return_freed_memory() -> None:
-    """Give the system the memory that a finished stage of work has freed. glibc would keep it for this process."""
-    gc.collect()
-    # Other C libraries lack this function.
-    if sys.platform == "linux" and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)):
-        trim(0)

@@ -9,6 +9,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import IO
 
+from fedbus.bus.process.systems import IS_WINDOWS
+
 IN_MEMORY_BYTES = 8 << 20
 """Bytes up to which contents are faster in memory. A file needs new pages each time."""
 _ON_DISK = "/var/tmp"
@@ -17,7 +19,7 @@ _ON_DISK = "/var/tmp"
 def folder_for_large_files() -> Path:
     """Return the folder whose disk takes large temporary files."""
     # Many systems keep /tmp in memory: https://systemd.io/TEMPORARY_DIRECTORIES/
-    is_usable = os.name == "posix" and "TMPDIR" not in os.environ and os.access(_ON_DISK, os.W_OK)
+    is_usable = not IS_WINDOWS and "TMPDIR" not in os.environ and os.access(_ON_DISK, os.W_OK)
     return Path(_ON_DISK if is_usable else tempfile.gettempdir())
 
 
