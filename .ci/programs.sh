@@ -4,6 +4,7 @@ set -eu
 cd "$(dirname "$0")/.."
 
 PACKAGES="binutils busybox-static caddy chromium chromium-headless-shell firefox-esr haproxy nginx"
+PACKAGES="$PACKAGES fonts-noto-color-emoji fonts-symbola ruby-gemojione"
 PACKAGES="$PACKAGES runc strace systemd tini tuxpaint-stamps-default wine wine64 zsh"
 if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     apt-get update -q >/dev/null

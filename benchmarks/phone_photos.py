@@ -12,8 +12,9 @@ from pathlib import Path
 import numpy as np
 from PIL import Image, ImageEnhance, ImageFilter
 
-from fedbus.tools.scenario.pictures import STAMPS, pictures_root
+from fedbus.tools.scenario.pictures import example_folder, files_of
 
+STAMPS = "usr/share/tuxpaint/stamps"
 WALLPAPERS = ("usr/share/backgrounds", "usr/share/wallpapers")
 BLUR = 4
 """Radius in pixels by which wallpapers are out of focus."""
@@ -33,6 +34,12 @@ KINDS = {
     "wrench": "household/tools/wrench* household/tools/plyers",
 }
 """Things of which Tux Paint has at least three photographed objects, with the patterns of their files."""
+
+
+def pictures_root() -> Path:
+    """Return the folder with Tux Paint's stamps and the wallpapers."""
+    packages = ("tuxpaint-stamps-default", "mate-backgrounds", "plasma-workspace-wallpapers")
+    return files_of(packages, example_folder() / "debian")
 
 
 def objects_of(kind: str) -> list[Path]:

@@ -8,12 +8,11 @@ from pathlib import Path
 
 import numpy as np
 
-from benchmarks.phone_photos import photo, wallpapers
+from benchmarks.phone_photos import STAMPS, photo, pictures_root, wallpapers
 from benchmarks.visitors.rounds import Labelled
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.data.images.decoding import read_image
-from fedbus.tools.scenario.pictures import STAMPS, pictures_root
 
 _BY_CLASS = {
     7: "rooster",

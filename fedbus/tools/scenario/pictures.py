@@ -19,7 +19,6 @@ from fedbus.tools.cli.shared.progress_bar import busy_with
 
 CLASSES: dict[str, str] = tomllib.loads(Path(__file__).with_name("pictures.toml").read_text(encoding="utf-8"))
 """The class in ImageNet of each emoji, by its name in Unicode."""
-STAMPS = "usr/share/tuxpaint/stamps"
 _ADVICE = "use your own photos: make scenario PHOTOS=folder"
 
 
@@ -70,12 +69,6 @@ def _source_of(emoji_set: EmojiSet) -> Path:
     if not found:
         raise SourceMissingError(f"the package {emoji_set.package} has no {root / emoji_set.pattern}", hint=_ADVICE)
     return found[0]
-
-
-def pictures_root() -> Path:
-    """Return the folder with Tux Paint's stamps and the wallpapers, of which benchmarks make photos."""
-    packages = ("tuxpaint-stamps-default", "mate-backgrounds", "plasma-workspace-wallpapers")
-    return files_of(packages, example_folder() / "debian")
 
 
 def files_of(packages: Sequence[str], unpacked: Path) -> Path:

@@ -12,7 +12,6 @@ from PIL import Image
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.sources.mobilenet import IMAGE_SIDE, MobileNetV3, load_mobilenet, load_weights
-from fedbus.tools.scenario.pictures import STAMPS
 from tests.support.hub import hub_model
 
 IMAGENET_CLASSES = {
@@ -23,7 +22,7 @@ IMAGENET_CLASSES = {
     "sports/basketball": 430,
 }
 
-THINGS = Path("/", STAMPS)
+THINGS = Path("/usr/share/tuxpaint/stamps")
 
 
 @pytest.mark.large
