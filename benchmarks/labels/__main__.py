@@ -19,7 +19,7 @@ from rich.table import Table
 
 from benchmarks.common import write
 from benchmarks.labels.plain_script import PENALTIES
-from benchmarks.labels.sets import SETS, PhotoSet
+from benchmarks.labels.sets import FURTHER_SETS, SETS, PhotoSet
 from benchmarks.labels.teaching import Floats, Training, head_of, raw_labels_of
 from benchmarks.scenario.judge import Judge
 from benchmarks.tables import sklearn
@@ -40,6 +40,7 @@ DRAWN_SHARE = 0.9
 TRUE_LABELS_PER_CLASS = 5
 FEW, MORE = 20, 50
 """A person labels so many photos."""
+_ALL_SETS = SETS | FURTHER_SETS
 _FORMAT = ImageFormat(size=224, channels=3)
 """The input of all backbones."""
 Figures = dict[str, dict[str, list[float]]]
@@ -55,12 +56,13 @@ def rows_of(training: Training, seed: int) -> dict[str, Floats]:
     return {
         "no labels": training.weights([]),
         f"{FEW} on the page": training.weights(on_page[:FEW]),
+        f"those {FEW} alone": training.only(on_page[:FEW]),
         f"{FEW} in the CSV file": training.weights(training.reviewed_in_file(FEW)),
         f"{FEW} at random": training.weights(at_random),
         f"{FEW} at random, not carried over": training.weights(at_random, carries_over=False, are_sorted=True),
         f"{MORE} on the page": training.weights(on_page),
         f"{TRUE_LABELS_PER_CLASS} of each class": training.weights(sorted_photos, are_sorted=True),
-        "those alone": training.only(sorted_photos),
+        f"those {TRUE_LABELS_PER_CLASS} alone": training.only(sorted_photos),
         "all true labels": training.only(range(photos)),
     }
 
@@ -99,7 +101,7 @@ def measure(photo_set: PhotoSet, clones: Path, backbones: Sequence[str], seeds: 
 
 def print_table(name: str, by_set: Mapping[str, Mapping[str, float]]) -> None:
     """Print a column for each set, and their mean."""
-    titles = [f"{of_set} (tuned)" if SETS[of_set].is_tuned else of_set for of_set in by_set]
+    titles = [f"{of_set} (tuned)" if _ALL_SETS[of_set].is_tuned else of_set for of_set in by_set]
     table = Table(name, *titles, "mean")
     for row in next(iter(by_set.values())):
         values = [rows[row] for rows in by_set.values()]
@@ -111,7 +113,7 @@ def main() -> None:
     """Measure the sets, and print two tables for each backbone."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("clones", type=Path)
-    parser.add_argument("--sets", nargs="+", choices=SETS, default=list(SETS))
+    parser.add_argument("--sets", nargs="+", choices=_ALL_SETS, default=list(SETS))
     parser.add_argument("--backbones", nargs="+", choices=BACKBONES, default=list(BACKBONES))
     parser.add_argument("--seeds", type=int, default=3)
     arguments = parser.parse_args()
@@ -120,7 +122,7 @@ def main() -> None:
     tables: dict[str, dict[str, dict[str, float]]] = defaultdict(dict)
     for name in arguments.sets:
         print(f"measuring {name}", flush=True)
-        for table, rows in measure(SETS[name], arguments.clones, arguments.backbones, arguments.seeds).items():
+        for table, rows in measure(_ALL_SETS[name], arguments.clones, arguments.backbones, arguments.seeds).items():
             tables[table][name] = {row: fmean(of_seeds) for row, of_seeds in rows.items()}
     for table, by_set in tables.items():
         print_table(table, by_set)

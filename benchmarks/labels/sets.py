@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,6 +24,7 @@ _TILES = {
     "MT_Free": "tile without a defect",
     "MT_Uneven": "uneven tile",
 }
+_SOURCES = ("amazon", "dslr", "webcam")
 _FLOWERS = {"roses": "rose", "sunflowers": "sunflower", "tulips": "tulip"}
 
 
@@ -117,6 +119,13 @@ def _tiles(clone: Path) -> tuple[Photos, Photos]:
     return _halves(shuffled(clone.glob("MT_*/Imgs/*.jpg"), lambda photo: _TILES[photo.parts[-3]]))
 
 
+def _cameras(clone: Path) -> tuple[Photos, Photos]:
+    """Saenko et al. 2010: ten office things. The classes are the three sources, and so cut across the things."""
+    by_source = (shuffled(clone.glob(f"{source}/*/*.jpg"), lambda photo: photo.parts[-3]) for source in _SOURCES)
+    # The sources differ in size, so they take turns.
+    return _halves(dict(chain.from_iterable(zip(*(photos.items() for photos in by_source), strict=False))))
+
+
 SETS = {
     "shop": PhotoSet("marcusklasson/GroceryStoreDataset", _shop, 500, 300, is_tuned=True),
     "steel": PhotoSet("siddhartamukherjee/NEU-DET-Steel-Surface-Defect-Detection", _steel, 240, 180, is_tuned=True),
@@ -125,3 +134,5 @@ SETS = {
     "tiles": PhotoSet("abin24/Magnetic-tile-defect-datasets.", _tiles, 240, 180),
     "flowers": PhotoSet("Oldpel/flower_photos", _flowers, 200, 200),
 }
+FURTHER_SETS = {"cameras": PhotoSet("ChristophRaab/Office_Caltech_DA_Dataset", _cameras, 220, 150, is_tuned=True)}
+"""These are measured only on request."""

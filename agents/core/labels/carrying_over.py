@@ -5,6 +5,7 @@ Each class has a *score* for each photo. It is near 1 for the photo's class and 
 
 from __future__ import annotations
 
+import math
 from typing import NamedTuple
 
 import numpy as np
@@ -18,6 +19,9 @@ _NOISE = 0.1
 _COMMON = 0.3
 """The variance that all photos share if the labeller has no trust. The labels then show which classes are frequent."""
 _LIKELY = 0.5
+_FOR_LOCAL = 2.0
+"""The logarithm of the odds for the local kernel before any label. Most classes are things."""
+_TINY = 1e-9
 _CORRECTIONS_PER_CONFIRMATION = 4
 """Further corrections do not lower the trust. They show that the person looks for mistakes, and not how many exist."""
 
@@ -30,12 +34,14 @@ class Process(NamedTuple):
         inverse: the inverse covariance of the labelled photos.
         corrections: times a photo's covariances with these, it gives what they add to its scores.
         common: the variance that all photos share.
+        fit: the logarithm of the labels' marginal likelihood, up to a constant.
     """
 
     trust: float
     inverse: Floats
     corrections: Floats
     common: float
+    fit: float
 
     def scores(self, kernel: Floats, teacher: Floats) -> Floats:
         """Return the scores of photos that have these probabilities from the labeller."""
@@ -68,7 +74,16 @@ def fitted(kernel: Floats, teacher: Floats, labels: Indices, evidence: Floats) -
     trust = _trust(np.linalg.inv(covariances + _COMMON).astype(np.float32), teacher, targets, evidence)
     common = _COMMON * (1 - trust)
     inverse = np.linalg.inv(covariances + common).astype(np.float32)
-    return Process(trust, inverse, inverse @ (targets - _believed(teacher, trust)), common)
+    errors = targets - _believed(teacher, trust)
+    corrections = inverse @ errors
+    # The scale of the errors is the likeliest one. All classes count as one output, because they share each label.
+    fit = np.linalg.slogdet(inverse).logabsdet - len(labels) * math.log(np.vdot(errors, corrections) + _TINY)
+    return Process(trust, inverse, corrections, common, float(fit) / 2)
+
+
+def linear_share(local: Process, linear: Process) -> float:
+    """Return the probability that the linear kernel explains the labels, and not the local one."""
+    return (1 + math.tanh((linear.fit - local.fit - _FOR_LOCAL) / 2)) / 2
 
 
 def evidence_of(confirms: Mask, is_sample: Mask, photos: int) -> Floats:

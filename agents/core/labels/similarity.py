@@ -37,7 +37,9 @@ class Similarity:
         # Checksums give a random sample, which mostly stays when photos are added.
         self.checksums = np.array([zlib.crc32(row.tobytes()) for row in embeddings])
         self.landmarks: Indices = np.argsort(self.checksums, kind="stable")[:MOST_LANDMARKS]
-        self._directions = _whitened(embeddings, embeddings[self.landmarks])
+        centred = embeddings - embeddings[self.landmarks].mean(axis=0)
+        self._directions = _unit_rows(centred @ _whitening(centred[self.landmarks]))
+        self._plain_directions = _unit_rows(centred)
         self._of_landmarks = self._directions[self.landmarks]
 
     def to_landmarks(self, photos: Indices) -> Floats:
@@ -50,8 +52,16 @@ class Similarity:
         """The result of ``to_landmarks`` for the landmarks themselves."""
         return self.to_landmarks(self.landmarks)
 
-    def kernel(self, photos: Indices) -> Floats:
-        """Return how strongly the labels of these photos affect each photo, from 0 to 1, as [all photos, photos].
+    def linear_kernel(self, photos: Indices) -> Floats:
+        """Return the kernel [all photos, photos] for classes that differ in one trait, such as light or sharpness.
+
+        Neighbours show the same thing, so they say little about such classes.
+        """
+        cosines: Floats = self._plain_directions @ self._plain_directions[photos].T
+        return cosines
+
+    def local_kernel(self, photos: Indices) -> Floats:
+        """Return the kernel [all photos, photos] for classes that neighbours share, from 0 to 1.
 
         One half follows chains of similar photos, and the other half is the direct similarity.
         """
@@ -90,14 +100,18 @@ class Similarity:
         return places, shares / np.sqrt(np.maximum(overlaps, _TINY))[:, None]
 
 
-def _whitened(embeddings: Floats, sample: Floats) -> Floats:
-    """Return embeddings of length 1, after the widest directions of a sample of them have been shrunk."""
-    centre = sample.mean(axis=0)
-    centred = (sample - centre).astype(np.float64)
+def _whitening(sample: Floats) -> Floats:
+    """Return the matrix that shrinks the widest directions of these centred embeddings."""
+    centred = sample.astype(np.float64)
     variances, axes = np.linalg.eigh(centred.T @ centred)
     noise = _NOISE_SHARE * variances.sum() / min(sample.shape) + _TINY
     scaled_axes = axes / (np.maximum(variances, 0) + noise) ** (_WHITENING / 2)
-    rows: Floats = (embeddings - centre) @ scaled_axes.astype(np.float32)
+    matrix: Floats = scaled_axes.astype(np.float32)
+    return matrix
+
+
+def _unit_rows(rows: Floats) -> Floats:
+    """Scale the rows to the length 1, in place."""
     rows /= np.maximum(np.linalg.norm(rows, axis=1, keepdims=True), _TINY)
     return rows
 

@@ -12,7 +12,7 @@ from functools import cached_property
 
 import numpy as np
 
-from fedbus.agents.core.labels.carrying_over import Mask, Process, evidence_of, fitted, one_hot
+from fedbus.agents.core.labels.carrying_over import Mask, Process, evidence_of, fitted, linear_share, one_hot
 from fedbus.agents.core.labels.ordering import covering, doubts_of, needs_of
 from fedbus.agents.core.labels.similarity import Floats, Indices, Similarity
 from fedbus.agents.core.learning.threads import one_thread
@@ -81,12 +81,22 @@ class Teaching:
         classes = np.array([labels[photo] for photo in carried.tolist()], np.intp)
         teacher = self.teacher[carried]
         evidence = evidence_of(teacher.argmax(axis=1) == classes, np.isin(carried, [*in_folders]), len(self.teacher))
-        kernel = self._kernel(carried)
-        process = fitted(kernel[carried], teacher, classes, evidence)
-        scores, has_class = self.teacher.copy(), self.has_class.copy()
+
+        def fitted_with(kernel: Floats) -> Process:
+            return fitted(kernel[carried], teacher, classes, evidence)
+
+        has_class = self.has_class.copy()
         if self.carries_over and labels:
+            local, linear = self.similarity.local_kernel(carried), self.similarity.linear_kernel(carried)
+            of_local = fitted_with(local)
+            has_class |= of_local.resembles(local, ~self.has_class[carried])
+            kernel = local + linear_share(of_local, fitted_with(linear)) * (linear - local)
+            process = fitted_with(kernel)
             scores = process.scores(kernel, self.teacher)
-            has_class |= process.resembles(kernel, ~self.has_class[carried])
+        else:
+            kernel = one_hot(carried, len(self.teacher)).T
+            process = fitted_with(kernel)
+            scores = self.teacher.copy()
         scores[known] = one_hot(true, scores.shape[1])
         has_class[known] = True
         guesses = np.where(has_class, scores.argmax(axis=1), NO_CLASS)
@@ -97,11 +107,6 @@ class Teaching:
         if len(known) <= MOST_CARRIED:
             return known
         return known[np.argsort(self.similarity.checksums[known], kind="stable")[:MOST_CARRIED]]
-
-    def _kernel(self, photos: Indices) -> Floats:
-        if self.carries_over and len(photos):
-            return self.similarity.kernel(photos)
-        return one_hot(photos, len(self.teacher)).T
 
 
 @dataclass(frozen=True, eq=False)

@@ -114,9 +114,8 @@ export class Session implements Labels {
   correct(label: string): void {
     const photo = this.chosen;
     if (photo === null) return;
-    const isKept = label === (guessOf(photo, this) ?? photo.guess);
     if (label !== this.corrections.get(photo.id)) this.#step(photo, label);
-    this.said = `${photo.file}: ${isKept ? 'confirmed as' : 'corrected to'} ${label}`;
+    this.said = `${photo.file}: labelled as ${label}`;
     this.choose(this.position + 1);
     void this.save();
   }

@@ -51,13 +51,19 @@ def application(labels: LabelList, token: str) -> ASGIApp:
     return WithHeaders(Starlette(routes=routes, middleware=[hosts]), SECURITY_HEADERS, lambda path: False)
 
 
+_OTHER_TOKEN = (
+    "open the whole address that the command has printed, which is new after each start. "
+    "This browser keeps any unsaved labels until then"
+)
+
+
 def _refusal(request: Request, token: str) -> Response | None:
     own_origin = f"http://{request.headers['host']}"
     if request.headers.get("origin", own_origin) != own_origin:
         return PlainTextResponse("only the review page may send this request [origin_refused]\n", 403)
     sent = request.headers.get("authorization", "")
     if not secrets.compare_digest(sent.encode(), f"Bearer {token}".encode()):
-        return PlainTextResponse("open the whole address that the command has printed [token]\n", 401)
+        return PlainTextResponse(f"{_OTHER_TOKEN} [token]\n", 401)
     return None
 
 

@@ -46,14 +46,14 @@ def _limits(comparison: Comparison, classes: Sequence[ClassCount]) -> Iterator[s
     if comparison.labeller is None:
         return
     if has_weak_labeller(comparison):
-        evidence = f"its labels are right for only {ACCURACY.text(comparison.labeller)} of the test photos"
+        evidence = f"labels are right for only {ACCURACY.text(comparison.labeller)} of the test photos"
         if classes:
             guess = max(count.held_out for count in classes) / comparison.images
             evidence += f", and a constant guess for {ACCURACY.text(guess)}"
         if comparison.over_labeller == "gain":
-            yield f"the model has passed a weak labeller: {evidence}; to get further, {comparison.advice_on_labels}"
+            yield f"the model beats a weak labeller, whose {evidence}; to get further, {comparison.advice_on_labels}"
         else:
-            yield f"the labeller limits the model: {evidence}; {comparison.advice_on_labels}"
+            yield f"the labeller limits the model: its {evidence}; {comparison.advice_on_labels}"
     if comparison.over_labeller == "loss":
         advice = ADVICE_ON_BACKBONE if comparison.has_new_head else "try more photos or rounds"
         yield f"the model is {comparison.points_from(comparison.labeller)} below the labeller; {advice}"

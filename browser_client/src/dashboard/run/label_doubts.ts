@@ -31,16 +31,16 @@ function limits(comparison: Comparison, classes: readonly ClassCount[]): string[
   if (labeller === null) return [];
   const doubts = [];
   if (hasWeakLabeller(comparison)) {
-    let evidence = `its labels are right for only ${ACCURACY.text(labeller)} of the test photos`;
+    let evidence = `labels are right for only ${ACCURACY.text(labeller)} of the test photos`;
     if (classes.length > 0) {
       const guess = Math.max(...classes.map(({ held_out }) => held_out)) / images;
       evidence += `, and a constant guess for ${ACCURACY.text(guess)}`;
     }
     const advice = adviceOnLabels(comparison);
     if (verdictOver(comparison, labeller) === 'gain') {
-      doubts.push(`the model has passed a weak labeller: ${evidence}; to get further, ${advice}`);
+      doubts.push(`the model beats a weak labeller, whose ${evidence}; to get further, ${advice}`);
     } else {
-      doubts.push(`the labeller limits the model: ${evidence}; ${advice}`);
+      doubts.push(`the labeller limits the model: its ${evidence}; ${advice}`);
     }
   }
   if (verdictOver(comparison, labeller) === 'loss') {

@@ -52,6 +52,18 @@ def test_the_first_photos_cover_all_classes_and_their_labels_reach_all_others():
     assert set(truth[taught.after({}).order()[:8]]) == set(range(5)), "so do the first rows of a file"
 
 
+def test_classes_that_cut_across_the_things_are_found_too():
+    things, truth = np.arange(240) % 10, np.arange(240) // 10 % 2
+    # The trait is much weaker than the difference between two things.
+    embeddings = unit_rows(clusters(things) + 0.12 * np.outer(2 * truth - 1, np.arange(WIDTH) >= 30))
+    taught = Teaching.of(answers_of(embeddings, np.full((240, 2), 0.5)), 2)
+    labels = {}
+    for _ in range(12):
+        photo, *_ = taught.after(labels).order()
+        labels[photo] = int(truth[photo])
+    assert np.mean(taught.after(labels).guesses == truth) > 0.9
+
+
 def test_more_photos_and_labels_than_the_samples_have_still_get_their_classes(monkeypatch):
     monkeypatch.setattr(similarity, "MOST_LANDMARKS", 60)
     monkeypatch.setattr(teaching, "MOST_CARRIED", 20)
