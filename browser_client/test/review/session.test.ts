@@ -140,7 +140,7 @@ test('keeping a label or accepting a guess is a confirmation', () => {
   session.confirm();
   session.confirm();
   expect(session.counts).toMatchObject({ corrected: 1, confirmed: 2 });
-  expect(session.said).toContain('confirmed');
+  expect(session.said).toContain('labelled as pear');
 });
 
 test('a later run with the same name replaces the photos, and undo leaves those that are gone', async () => {

@@ -34,9 +34,10 @@ def closing_lines(saved: SavedReport, out: Path, models: Mapping[Path, int]) -> 
 def _outcome(report: RunReport) -> str:
     rounds = sum(row.model_sha256 is not None for row in report.rounds)
     line = f"{report.run}: {report.status}, {number_of(rounds, 'rounds')} in {duration(report.wall_seconds)}"
+    labelling_s = report.time.labelling or 0
     # A short time would mislead, because the demo may have labelled the photos before the run began.
-    if report.agreement and 2 * (report.time.labelling or 0) > report.wall_seconds:
-        line += f", with {duration(report.time.labelling)} of labelling"
+    if report.agreement and 2 * labelling_s > report.wall_seconds:
+        line += f", with {duration(labelling_s)} of labelling"
     if report.status == "completed" and (shortfall := shortfall_of(report.comparison)):
         line += f", but {shortfall}"
     return f"{line}: {report.reason}" if report.reason else line
