@@ -8,20 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-Floats = NDArray[np.float32]
-Pooling = Literal["class", "class_and_mean", "attention"]
-"""How tokens become features.
+from fedbus.artifacts.pooling import Pooling
 
-- "class": the class token after the final norm.
-- "class_and_mean": that token, followed by the mean of the other tokens.
-- "attention": the last layer has one learned query, and no residual connection around its attention. There is neither
-  a class token nor a final norm.
-"""
+Floats = NDArray[np.float32]
 
 
 class Affine(NamedTuple):

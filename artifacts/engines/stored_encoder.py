@@ -15,11 +15,11 @@ from numpy.typing import NDArray
 from onnx import helper, numpy_helper
 from pydantic import BaseModel, PositiveInt, ValidationError
 
-from fedbus.artifacts.encoders.encoder import Pooling
 from fedbus.artifacts.engines.sessions import Floats, InferenceSession, session_options
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.graphs import IR_VERSION, attributes_of, inputs_of, needed_nodes
 from fedbus.artifacts.manifest import ENCODER_KEY, ArtifactManifest
+from fedbus.artifacts.pooling import Pooling
 
 _LINEARS = 6
 _NORMS = 2

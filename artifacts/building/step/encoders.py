@@ -13,9 +13,10 @@ from pydantic import ValidationError
 from torch import Tensor
 from torch.nn import functional
 
-from fedbus.artifacts.encoders.encoder import Affine, Encoder, Floats, Layer, NamedWeights, Pooling
+from fedbus.artifacts.encoders.encoder import Affine, Encoder, Floats, Layer, NamedWeights
 from fedbus.artifacts.encoders.graph import encoder_graph
 from fedbus.artifacts.encoders.siglip_layers import LayersConfig, image_encoder
+from fedbus.artifacts.pooling import Pooling
 
 _TOLERANCE = 0.01
 """Largest difference between the features of an `Encoder` and of its model, relative to their norm."""
