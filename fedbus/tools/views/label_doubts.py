@@ -19,7 +19,7 @@ FEW_LABELS = 5
 LOPSIDED_SHARE = 0.2
 """Labels are lopsided if at least this share of them clearly exceeds what the held-out photos suggest."""
 NAMED_CLASSES = 5
-ADVICE_ON_BACKBONE = f"correct some labels, or try a stronger backbone, such as --model {SIGLIP}"
+ADVICE_ON_BACKBONE = f"add photos or correct some labels; if you chose a small --model, try {SIGLIP}"
 
 
 class ClassCount(NamedTuple):

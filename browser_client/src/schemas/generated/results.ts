@@ -33,7 +33,7 @@ export const ADVICE_ON_LABELS = 'correct labels on the review page, sort a few p
 /** What gives better labels for a new head. */
 export const ADVICE_ON_OWN_CLASSES = 'describe what each class looks like in a CSV file with the columns name,description, correct labels on the review page, sort a few photos of each class into train/CLASS/, or try another labeller';
 /** What helps a new head that stays below its labeller. */
-export const ADVICE_ON_BACKBONE = 'correct some labels, or try a stronger backbone, such as --model google/siglip2-base-patch16-224';
+export const ADVICE_ON_BACKBONE = 'add photos or correct some labels; if you chose a small --model, try google/siglip2-base-patch16-224';
 /** From this mean AUC on, probabilities tell classes apart. */
 export const USEFUL_AUC = 0.7;
 /** Up to this mean AUC, probabilities are hardly better than a guess. */
