@@ -150,6 +150,7 @@ FIELDS: dict[str, Any] = {
     "metrics": METRICS,
     "client": NAME,
     "engine": TEXT[:64],
+    "runtime": TEXT,
     "attempt": NAME,
     "code": "unknown_task",
     "extension": 1_000,

@@ -8,27 +8,32 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from transformers import PreTrainedModel
 
+from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from tests.broker.gateway.conftest import JOIN, granted, reading, serving
 from tests.broker.gateway.test_data import prepared, upload
+from tests.support.tiny_siglip import write_siglip
 from tests.unit.artifacts.conftest import CLASSES, tiny_model
 from tests.unit.data.pictures import picture
 
 LABEL_MODEL = "microsoft/resnet-50"
 
 
-def downloaded(model: PreTrainedModel, name: str, cache: Path) -> None:
-    """Save a model as if it had been downloaded from the Hugging Face hub under this name."""
+def snapshot(name: str, cache: Path) -> Path:
+    """Return the folder in which a model counts as downloaded from the Hugging Face hub under this name."""
     folder = cache / f"models--{name.replace('/', '--')}"
     (folder / "refs").mkdir(parents=True)
     (folder / "refs" / "main").write_text("0")
-    model.save_pretrained(folder / "snapshots" / "0")
+    return folder / "snapshots" / "0"
+
+
+def write_classifier(folder: Path) -> None:
+    tiny_model(num_hidden_layers=1).save_pretrained(folder)
     steps = json.dumps({"size": {"height": 8, "width": 8}, "image_processor_type": "ViTImageProcessor"})
-    (folder / "snapshots" / "0" / "preprocessor_config.json").write_text(steps)
+    (folder / "preprocessor_config.json").write_text(steps)
 
 
 def photos(count: int, folders: tuple[str, ...] = ("photos",)) -> bytes:
@@ -48,7 +53,8 @@ async def test_photos_without_labels_can_be_trained_on(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in (DEFAULT_MODEL, LABEL_MODEL):
-        downloaded(tiny_model(num_hidden_layers=1), name, tmp_path / "hub")
+        write_classifier(snapshot(name, tmp_path / "hub"))
+    write_siglip(snapshot(SIGLIP, tmp_path / "hub"))
     for variable, value in {"HF_HUB_CACHE": "hub", "XDG_CACHE_HOME": "cache"}.items():
         monkeypatch.setenv(variable, str(tmp_path / value))
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
@@ -71,7 +77,7 @@ async def test_photos_without_labels_can_be_trained_on(
         assert checked["problems"] == {}
         assert f"--labeller model --label-model {LABEL_MODEL}" in checked["command"]
         assert 'provider = "model"' in checked["toml"]
-        # Typed classes get a new head, which class sums solve. The last upload reuses this build.
+        # Typed classes get a new head on SigLIP, which class sums solve.
         state = await prepared(page, path, labeller=f"model:{LABEL_MODEL}", classes="cat, dog")
         assert state["problem"] is None, state["problem"]
         assert (await page.get(f"{path}/summary")).json()["class_count"] == 2
