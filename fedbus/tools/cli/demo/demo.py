@@ -59,7 +59,7 @@ from fedbus.tools.cli.shared.shared_options import Threads
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.cli.watching.watch import follow_to_the_end, run_display
 from fedbus.tools.run_control.pretrained_artifacts import has_backbone
-from fedbus.tools.run_control.resolving import PreparedRun
+from fedbus.tools.run_control.resolving import PreparedRun, with_absolute_model
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_lookup import CONNECT_S, DATA_FOLDER
 from fedbus.tools.run_control.run_setup import start_run
@@ -171,7 +171,7 @@ def demo(
             if model and labelling.provider == _REMOTE_LABELLER:
                 during_labels.enter_context(computing_features(prepared.files))
 
-        earlier_labels = EarlierLabels(labelling)
+        earlier_labels = EarlierLabels(with_absolute_model(labelling, request.folder))
         ahead = until_start.enter_context(_labelling_ahead(request, labelling))
         with ExitStack() as during_build, ExitStack() as during_labels:
             if ahead and is_one_pass:
