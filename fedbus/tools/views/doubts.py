@@ -45,7 +45,9 @@ def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, .
         judged = earlier
         details = view.result_details
     of_model = model_doubts(view.started, judged, details)
-    of_model += doubts_of_labels(view.started, judged, details, view.labels.by_class if view.labels else {})
+    labels = view.labels.by_class if view.labels else {}
+    is_independent = view.result is not None and view.result.is_independent
+    of_model += doubts_of_labels(view.started, judged, details, labels, is_independent=is_independent)
     # A result repeats the findings of its run's start.
     return tuple(dict.fromkeys((*result_warnings(view), *of_model, *doubts_of_users(view.real_users.values()))))
 
@@ -57,10 +59,15 @@ def result_warnings(view: RunView) -> tuple[str, ...]:
 
 
 def doubts_of_labels(
-    started: RunStarted, evaluation: ModelEvaluated | None, details: EvaluationDetails | None, labels: Mapping[int, int]
+    started: RunStarted,
+    evaluation: ModelEvaluated | None,
+    details: EvaluationDetails | None,
+    labels: Mapping[int, int],
+    *,
+    is_independent: bool = False,
 ) -> tuple[str, ...]:
     """Return what limits a model that a labeller has taught. ``labels`` counts the users' labels by class."""
-    comparison = compare_model(started, evaluation)
+    comparison = compare_model(started, evaluation, is_independent=is_independent)
     if comparison is None:
         return ()
     held_out = zip(details.classes, details.updated.examples, strict=True) if details else ()

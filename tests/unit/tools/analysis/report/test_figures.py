@@ -9,8 +9,10 @@ from fedbus.agents.core.learning.scores import halves_of, scores
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.results import Simulated
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.core.views.status import RunSummary
+from fedbus.data.labeller_score import LabellerScore
 from fedbus.tools.analysis.model_comparison import compare
 from fedbus.tools.analysis.report import (
     build_report,
@@ -119,6 +121,17 @@ def test_the_result_of_a_run_with_a_stop_rule_is_that_of_the_report_half(recorde
     assert result.startswith("result: round 1, recall of fraud [card] 50.0%, accuracy")
     assert "on the test split" in result
     assert result in log_line(events[-1], view)
+
+
+def test_warnings_compare_the_labeller_with_the_same_half_as_the_result(recorded_run):
+    labelling = LabellingSpec(provider="model", model="teacher")
+    view = RunView.of(events_with(recorded_run, best_by=RECALL, stop_after=1, labelling=labelling))
+    perfect = LabellerScore(labeller="teacher", images=400, right=400, labelled=400, labelled_right=400)
+    view.started = view.started.model_copy(update={"labeller_score": perfect})
+    report = build_report(view, None)
+    # The false alarms of round 1 are all in the other half.
+    assert (report.comparison.trained, report.comparison.over_labeller) == (0.99, "unclear")
+    assert not any("below the labeller" in warning for warning in report.warnings)
 
 
 def test_tables_and_trackers_have_each_class_and_the_cost(recorded_run):
