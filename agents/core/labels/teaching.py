@@ -100,7 +100,7 @@ class Teaching:
         scores[known] = one_hot(true, scores.shape[1])
         has_class[known] = True
         guesses = np.where(has_class, scores.argmax(axis=1), NO_CLASS)
-        return Lesson(self, known, scores, guesses, process, kernel)
+        return Lesson(self, known, scores, guesses, process, kernel, has_true_labels=bool(labels))
 
     def _carried(self, known: Indices) -> Indices:
         """Return those of these photos whose labels are carried over."""
@@ -118,6 +118,7 @@ class Lesson:
         scores: [photos, classes], near 1 for a photo's class and near 0 for the others.
         guesses: each photo's class, or ``NO_CLASS``.
         kernel: the similarity of each photo to the labelled ones of ``process``, [photos, labels].
+        has_true_labels: whether a person has labelled any photo of the run.
     """
 
     teaching: Teaching
@@ -126,6 +127,7 @@ class Lesson:
     guesses: Indices
     process: Process
     kernel: Floats
+    has_true_labels: bool
 
     @property
     def trust(self) -> float:
@@ -135,6 +137,9 @@ class Lesson:
     @property
     def guess_weight(self) -> float:
         """How much a photo with a guess counts beside one with a person's label."""
+        if not self.has_true_labels:
+            # With less, the head would take the guesses for noise, and give all classes about the same probability.
+            return 1.0
         if self.teaching.carries_over:
             return _GUESSED_WEIGHT
         return max(self.trust**_TRUST_EXPONENT, _SMALLEST_WEIGHT)
@@ -182,7 +187,8 @@ class Lesson:
     def for_others(self, teaching: Teaching) -> Lesson:
         """Return the lesson for photos that have come later. It has the same trust, but carries no label over."""
         lesson = teaching.after({})
-        return replace(lesson, process=lesson.process._replace(trust=self.trust))
+        process = lesson.process._replace(trust=self.trust)
+        return replace(lesson, process=process, has_true_labels=self.has_true_labels)
 
 
 def _shares(rows: Floats) -> Floats:

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from scipy.special import softmax
 
 from fedbus.agents.core.labels import similarity, teaching
 from fedbus.agents.core.labels.teaching import NO_CLASS, Teaching
@@ -37,6 +38,13 @@ def blind_to(truth, classes):
     """Return the teaching of a labeller that leans to the first class in all photos."""
     probabilities = np.full((len(truth), classes), 0.7 / classes) + 0.3 * np.eye(classes)[0]
     return Teaching.of(answers_of(clusters(truth), probabilities), classes)
+
+
+def logits_of_new_photos(truth, weights):
+    shape = HeadShape(weights.shape[1], WIDTH)
+    sums = ClassSums.weighted(clusters(truth), weights.astype(float), with_gram=True)
+    head = HeadMemory.first(shape).with_total(sums, 1).model(shape.classes * WIDTH, may_have_weights=True)
+    return clusters(truth, seed=1) @ head.reshape(shape).T
 
 
 def test_the_first_photos_cover_all_classes_and_their_labels_reach_all_others():
@@ -99,10 +107,15 @@ def test_the_model_predicts_no_class_that_no_photo_shows(labels):
     lesson = Teaching.of(answers_of(clusters(truth), probabilities), 8).after(labels)
     weights = lesson.weights(lesson.guesses)
     assert not weights[:, 3:].any()
-    sums = ClassSums.weighted(clusters(truth), weights.astype(float), with_gram=True)
-    head = HeadMemory.first(HeadShape(8, WIDTH)).with_total(sums, 1).model(8 * WIDTH, may_have_weights=True)
-    assert ((clusters(truth, seed=1) @ head.reshape(8, WIDTH).T).argmax(axis=1) == truth).all()
+    assert (logits_of_new_photos(truth, weights).argmax(axis=1) == truth).all()
     assert lesson.weights(np.array([5]))[:, 5].any(), "another user's photo shows this one"
+
+
+def test_without_true_labels_the_model_is_about_as_sure_as_its_labeller():
+    truth = np.arange(60) % 6
+    lesson = Teaching.of(answers_of(clusters(truth), 0.06 + 0.64 * np.eye(6)[truth]), 6).after({})
+    probabilities = softmax(logits_of_new_photos(truth, lesson.weights(lesson.guesses)), axis=1)
+    assert probabilities.max(axis=1).mean() > 0.5
 
 
 def test_photos_of_no_class_get_one_only_from_a_label_on_a_similar_photo():
