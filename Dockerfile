@@ -1,8 +1,8 @@
 # One image for every part of fedbus; `--target browser` adds Chromium for headless browser clients.
-# Choose other base images with --build-arg PYTHON_BASE (Python 3.11 to 3.14 with pip) and NODE_BASE (Node and npm).
+# Choose other base images with --build-arg PYTHON_BASE (Python 3.14 with pip) and NODE_BASE (Node and npm).
 # --build-arg VERSION and REPOSITORY set the version and the labels: docs/project/releasing.md.
-ARG PYTHON_BASE=python:3.11-slim-bookworm
-ARG NODE_BASE=node:24-bookworm-slim
+ARG PYTHON_BASE=python:3.14-slim-bookworm
+ARG NODE_BASE=node:26-bookworm-slim
 
 FROM ${NODE_BASE} AS page
 WORKDIR /page

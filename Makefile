@@ -15,8 +15,8 @@ AT_ONCE = --silent $(if $(findstring jobserver,$(MAKEFLAGS)),,-j3)
 BUILT_PAGE := $(PAGE)/dist/index.html
 PAGE_TOOLS := $(PAGE)/node_modules/.installed-dev
 EXTRAS_FOR_TESTS := arrow cluster dev docs export mlflow otel parquet release tensorboard wandb
-FOR_RUNS := $(VENV)/installed $(BUILT_PAGE)
-FOR_TESTS := $(VENV)/installed-dev $(PAGE_TOOLS) $(BUILT_PAGE)
+FOR_RUNS := $(VENV)/installed $(VENV)/installed-training $(BUILT_PAGE)
+FOR_TESTS := $(VENV)/installed-dev $(VENV)/installed-training $(PAGE_TOOLS) $(BUILT_PAGE)
 
 .PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format generate docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
 
@@ -120,7 +120,7 @@ test-large: setup-dev  ## Run further whole runs, and the comparisons of models 
 test-upgrade: setup-dev  ## Install each released version with pip, leave runs and logins behind, and upgrade it.
 	@$(call pytest_of,upgrade)
 
-test-versions: $(VENV)/bin/uv  ## Run quick tests with the oldest allowed packages, and with the newest on Python 3.14.
+test-versions: $(VENV)/bin/uv  ## Run quick tests with the oldest allowed packages, and with the newest.
 	@sh .ci/versions.sh $(ARGS)
 
 lint: $(LINT)  ## Check style, types and layers.
@@ -185,7 +185,7 @@ load: setup-dev  ## Check that nothing is lost with 500 clients for ten minutes,
 containers: | $(VENV)/bin/python  ## Build the images with buildah, and run each profile of compose.yaml with runc.
 	@$(PY) -m docker.check $(ARGS)
 
-platforms: $(VENV)/bin/uv  ## Resolve the dependencies for every Python and platform that fedbus is for.
+platforms: $(VENV)/bin/uv  ## Resolve the dependencies for every platform that fedbus is for.
 	@sh .ci/platforms.sh
 
 clean:          ## Remove the environment and the built page. Your runs stay.
@@ -196,6 +196,10 @@ $(VENV)/bin/python:
 
 $(VENV)/installed: pyproject.toml constraints.txt .ci/requirements.py | $(VENV)/bin/python
 	@$(STEP) "Installing Python packages" sh .ci/packages.sh
+	@touch $@
+
+$(VENV)/installed-training: .ci/training_build.sh | $(VENV)/bin/python
+	@$(STEP) "Installing onnxruntime's training build" sh .ci/training_build.sh
 	@touch $@
 
 $(VENV)/installed-export: $(VENV)/installed

@@ -1,16 +1,18 @@
 #!/bin/sh
 # packages.sh [--only-extras] [EXTRA ...]: installs the dependencies of fedbus and these extras into .venv.
 #
-# Without arguments, it also installs fedbus. `pip install -e .` alone would bring a second onnxruntime (ADR 36).
+# Without arguments, it also installs fedbus.
 set -eu
 cd "$(dirname "$0")/.."
 python=.venv/bin/python
 wanted=$(mktemp)
 trap 'rm -f "$wanted"' EXIT
 
-wrong=$($python .ci/requirements.py --wrong-builds)
-# shellcheck disable=SC2086 - a list of words
-[ -z "$wrong" ] || $python -m pip uninstall -q -y $wrong
+version=$(cat .python-version)
+if ! $python --version | grep -qF "Python $version."; then
+    echo ".venv has another Python than $version. Run make clean, and try again." >&2
+    exit 1
+fi
 
 case " $* " in *" export "*) $python .ci/cpu_torch.py ;; esac
 $python .ci/requirements.py "$@" >"$wanted"

@@ -1,14 +1,13 @@
 #!/bin/sh
 # Runs quick tests in two new environments without torch, and needs the network to install them:
 #
-#   oldest   the lower bounds of the dependencies in pyproject.toml, on the Python of .venv
-#   newest   the newest versions that pyproject.toml allows, on the newest Python that it allows
+#   oldest   the lower bounds of the dependencies in pyproject.toml
+#   newest   the newest versions that pyproject.toml allows
 #
 # Arguments replace the selection of tests: sh .ci/versions.sh tests/unit/data
 set -eu
 cd "$(dirname "$0")/.."
 
-NEWEST_PYTHON=3.14
 # These tests use nearly each dependency, and the private parts of nats-py, uvicorn, websockets and typer.
 [ $# -gt 0 ] || set -- \
     tests/commands/test_simulate.py::test_a_simulation_and_a_live_run_end_with_the_same_model \
@@ -33,23 +32,11 @@ uv="$PWD/.venv/bin/uv --quiet"
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
 
-newest_python() {
-    if "python$NEWEST_PYTHON" -c '' 2>/dev/null; then
-        command -v "python$NEWEST_PYTHON"
-    elif command -v micromamba >/dev/null &&
-        micromamba create -q -y -p "$folder/python" -c conda-forge "python=$NEWEST_PYTHON" >&2; then
-        echo "$folder/python/bin/python"
-    else
-        echo "There is no python$NEWEST_PYTHON on PATH, and micromamba did not install one. Using the Python of .venv." >&2
-        echo .venv/bin/python
-    fi
-}
-
-# install NAME PYTHON REQUIREMENTS
+# install NAME REQUIREMENTS
 install() {
     name=$1 programs=$folder/$1/bin
-    $uv venv --python "$2" "$folder/$name"
-    $uv pip install --python "$programs/python" -r "$3" -r "$folder/tools.txt"
+    $uv venv --python .venv/bin/python "$folder/$name"
+    $uv pip install --python "$programs/python" -r "$2" -r "$folder/tools.txt"
     $uv pip install --python "$programs/python" --no-deps -e .
 }
 
@@ -65,8 +52,8 @@ check() {
 
 grep -iE '^(hypothesis|pytest|polars==)' constraints.txt >"$folder/tools.txt"
 .venv/bin/python .ci/requirements.py --oldest >"$folder/oldest.txt"
-install oldest .venv/bin/python "$folder/oldest.txt"
-install newest "$(newest_python)" pyproject.toml
+install oldest "$folder/oldest.txt"
+install newest pyproject.toml
 
 # Each environment gets one process, because a second one would compile and import the same modules again.
 check oldest "$@" >"$folder/oldest.log" 2>&1 &

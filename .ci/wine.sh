@@ -4,7 +4,8 @@
 #   wine.sh install           creates build/windows, with Windows' Python. It needs wine, ld and micromamba.
 #   wine.sh run PROGRAM ...   runs a program there. Its output must not be a file.
 set -eu
-folder=$(cd "$(dirname "$0")/.." && pwd)/build/windows
+root=$(cd "$(dirname "$0")/.." && pwd)
+folder=$root/build/windows
 
 export WINEPREFIX="$folder/prefix" WINEDEBUG=-all LC_ALL=C.UTF-8
 export WINEPATH="Z:$folder/python;Z:$folder/python/Library/bin"
@@ -23,7 +24,7 @@ install() {
         fi
     done
     rm -rf "$folder"
-    micromamba create -q -y -p "$folder/python" --platform win-64 -c conda-forge python=3.12
+    micromamba create -q -y -p "$folder/python" --platform win-64 -c conda-forge "python=$(cat "$root/.python-version")"
     # For Windows, lib is the same folder as Lib. The module _wmi crashes Wine 8.
     rm -rf "$folder/python/lib" "$folder/python/DLLs/_wmi.pyd"
     wine winecfg -v win10 </dev/null

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from onnx import GraphProto, ModelProto, NodeProto, helper
 
@@ -21,10 +21,7 @@ class _Connected(Protocol):
     def output(self) -> Iterable[str]: ...
 
 
-N = TypeVar("N", bound=_Connected)
-
-
-def needed_nodes(nodes: Iterable[N], values: Iterable[str]) -> list[N]:
+def needed_nodes[N: _Connected](nodes: Iterable[N], values: Iterable[str]) -> list[N]:
     """Return the nodes that these values depend on. The nodes are in topological order, and stay in it."""
     needed = set(values)
     kept: list[N] = []

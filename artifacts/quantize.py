@@ -161,7 +161,7 @@ def _convert_tables(nodes: list[Any], constants: _Arrays) -> list[Any]:
 def quantize_first_axis(weights: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDArray[np.float32]]:
     """Return weights as int8, and a scale for each index of their first axis, with as many axes as the weights."""
     largest = np.abs(weights).max(tuple(range(1, weights.ndim)), keepdims=True)
-    scales = np.maximum(largest, _SMALLEST_SCALE) / np.iinfo(np.int8).max
+    scales = largest.clip(min=_SMALLEST_SCALE) / np.iinfo(np.int8).max
     return np.rint(weights / scales).astype(np.int8), scales
 
 

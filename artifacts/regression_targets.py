@@ -16,7 +16,7 @@ from fedbus.artifacts.model_specs import TargetScale
 
 def standardised_levels(classes: Sequence[str], target_scale: TargetScale) -> NDArray[np.float32]:
     """Return the standardised levels, as the artifacts' graphs contain them."""
-    levels = np.array([float(name) for name in classes])
+    levels = np.array([float(name) for name in classes], np.float64)
     return ((levels - target_scale.mean) / target_scale.deviation).astype(np.float32)
 
 

@@ -7,7 +7,6 @@ import os
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
 
@@ -39,7 +38,6 @@ from fedbus.bus.workers.measuring import BusFigures, measure, measure_all
 from fedbus.bus.workers.retry_requests import Retry, retry, settle
 
 __all__ = ["Bus", "BusStatistics", "CaughtUp", "Published"]
-L = TypeVar("L", bound=Live)
 
 
 @dataclass(frozen=True)
@@ -234,7 +232,7 @@ class Bus:
 
     async def delete_expired_objects(
         self, older_than_s: float, *, dry_run: bool = False, rule: Rule | None = None
-    ) -> AsyncGenerator[Ref, None]:
+    ) -> AsyncGenerator[Ref]:
         """Delete expired objects, and yield their references.
 
         An object expires if no event refers to it, directly or through a JSON document, and it was last put at least
@@ -357,7 +355,7 @@ class Bus:
             self._unsent += 1
 
     @contextlib.asynccontextmanager
-    async def subscribe_live(self, message_type: type[L], **tokens: str) -> AsyncIterator[LiveReader[L]]:
+    async def subscribe_live[L: Live](self, message_type: type[L], **tokens: str) -> AsyncIterator[LiveReader[L]]:
         """Subscribe to the live messages of a class, and iterate over them without end.
 
         A slow reader loses the oldest messages.

@@ -172,9 +172,7 @@ class EventBus(Protocol):
         """
 
 
-async def stored_events(
-    bus: EventBus, subjects: str | Sequence[str], *, after: int = 0
-) -> AsyncGenerator[Stored, None]:
+async def stored_events(bus: EventBus, subjects: str | Sequence[str], *, after: int = 0) -> AsyncGenerator[Stored]:
     """Yield the events that are stored on these subjects now, in stream order, with a sequence above ``after``."""
     async with bus.follow(subjects, after=after, live=False) as items:
         async for item in items:

@@ -40,7 +40,7 @@ def read_class_names(path: Path) -> tuple[str, ...]:
         raise ClassNamesError(f"cannot read class names from {path}: {error}", hint=_HINT) from None
     try:
         content = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         content = None
     if isinstance(content, Mapping):
         content = [content.get(str(index)) for index in range(len(content))]

@@ -153,5 +153,5 @@ def is_text(path: Path) -> bool:
         # The beginning may end between the two halves of a surrogate pair.
         is_cut = error.encoding.startswith("utf-16") and error.start == _PEEK_BYTES - 2
         return is_cut and "\0" not in error.object[: error.start].decode(error.encoding)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

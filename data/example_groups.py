@@ -43,7 +43,7 @@ class Related(NamedTuple):
         if self.persons is None:
             return self.copies
         both = _joined(self.persons, self.copies)
-        largest_person = sizes_of(self.persons).max()
+        largest_person = int(sizes_of(self.persons).max())
         is_chained = sizes_of(both).max() > max(2 * largest_person, _LARGEST_SHARE * len(both))
         return self.persons if is_chained else both
 

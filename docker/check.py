@@ -92,7 +92,7 @@ def operate(project: Project, command: str, **changes: Any) -> None:
 def main() -> None:
     """Exit with 1 and the reason if a check fails."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--python-base", help="base image in place of the Dockerfile's, with Python 3.11 and pip")
+    parser.add_argument("--python-base", help="base image in place of the Dockerfile's, with Python 3.14 and pip")
     parser.add_argument("--node-base", help="base image in place of the Dockerfile's, with Node and npm")
     parser.add_argument("--profile", action="append", choices=PROFILES, help="default: all")
     parser.add_argument("--no-build", action="store_true", help="take the images that are there")

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
 from fedbus.bus.manual import with_local_pages
@@ -42,7 +42,6 @@ OPTIONS = {
     option.name: option for option in options_of(Preparation).values() if option.name not in ("out", "held_out", "like")
 }
 """The options that ``prepare`` takes as ``**options``, by name. It declares or sets the four others itself."""
-_Function = TypeVar("_Function", bound=Callable[..., object])
 _temporary = ExitStack()
 """Folders for datasets without a folder of their own. They are deleted when the program ends."""
 atexit.register(_temporary.close)
@@ -100,7 +99,7 @@ class Dataset:
         return f"<table><caption>{escape(first)}</caption>{rows}</table>"
 
 
-def _with_options(function: _Function) -> _Function:
+def _with_options[Function: Callable[..., object]](function: Function) -> Function:
     """Put the options that ``function`` takes as ``**options`` into its signature and its docstring."""
     signature = inspect.signature(function)
     *parameters, _options_parameter = signature.parameters.values()

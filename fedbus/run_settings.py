@@ -14,7 +14,7 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas import fields
@@ -43,8 +43,8 @@ from fedbus.tools.starting.request import ARGUMENTS, RUN_FILE, RunRequest
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
 
-    Data: TypeAlias = Dataset | str | os.PathLike[str] | None
-    Artifacts: TypeAlias = SuggestedModel | str | os.PathLike[str] | None
+    type Data = Dataset | str | os.PathLike[str] | None
+    type Artifacts = SuggestedModel | str | os.PathLike[str] | None
 
 
 class WrongArgumentError(FedbusError):

@@ -54,7 +54,6 @@ def _announce(step: str) -> None:
 
 def main() -> None:
     """Make the release, and print its files and the owner's next steps."""
-    checks.check_python()
     project = read_project(ROOT)
     version = project.next_release
     commit = checks.releasable_commit(ROOT, version)

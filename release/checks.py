@@ -14,18 +14,9 @@ from release.building import PACK_SITE_WHEEL, Release
 from release.programs import ReleaseError, run
 from release.version import Commit, checked_out_commit, numbers
 
-OLDEST_PYTHON = (3, 11, 5)
-"""zensical, which builds the manual's site, cannot be installed for an earlier one."""
 SMALL_DEMO = ("demo", "--clients", "native:1", "--users", "2", "--images", "2", "--rounds", "1", "--out", "demo")
 _RELATIVE_LINK = re.compile(r'<(?:a|img)\b[^>]*? (?:href|src)="(?!#|\w+:)([^"]*)')
 _USE_CLIENT = "import { Client, Model, join } from 'fedbus-client';"
-
-
-def check_python() -> None:
-    """Check that this Python can build the manual's site."""
-    if sys.version_info < OLDEST_PYTHON:
-        oldest = ".".join(map(str, OLDEST_PYTHON))
-        raise ReleaseError(f"the manual's site needs Python {oldest} or later: rm -r .venv && make release PYTHON=PATH")
 
 
 def releasable_commit(checkout: Path, version: str) -> Commit:

@@ -13,7 +13,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import TypeVar, overload
+from typing import overload
 from uuid import uuid4
 
 import hypothesis
@@ -21,7 +21,7 @@ import pytest
 import pytest_asyncio
 
 import fedbus.agents.core.schemas.events  # noqa: F401 - declares the events that all tests use
-from fedbus.artifacts.engines import why_no_training_build
+from fedbus.artifacts.ort_training.training_build import why_no_training_build
 from fedbus.artifacts.sources import user_program
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
@@ -67,7 +67,6 @@ os.environ["XDG_STATE_HOME"] = _STATE.name
 # Runs with a labeller write a label list into the working folder, which is the repository for many tests.
 os.environ["FEDBUS_REVIEW_FOLDER"] = str(Path(_STATE.name, "labels"))
 
-T = TypeVar("T")
 BuiltOnce = Callable[[str, Callable[[Path], object]], Path]
 HERE = Path(__file__).parent
 SMALL_RUN = HERE / "replay" / "small_run.jsonl.gz"
@@ -245,14 +244,14 @@ def unique_run() -> str:
 
 
 @overload
-async def wait_for(condition: Callable[[], Awaitable[T]], *, within_s: float = 30.0) -> T: ...
+async def wait_for[T](condition: Callable[[], Awaitable[T]], *, within_s: float = 30.0) -> T: ...
 
 
 @overload
-async def wait_for(condition: Callable[[], T], *, within_s: float = 30.0) -> T: ...
+async def wait_for[T](condition: Callable[[], T], *, within_s: float = 30.0) -> T: ...
 
 
-async def wait_for(condition: Callable[[], Awaitable[T] | T], *, within_s: float = 30.0) -> T:
+async def wait_for[T](condition: Callable[[], Awaitable[T] | T], *, within_s: float = 30.0) -> T:
     """Poll until ``condition`` returns a true value, and return that. Fails the test after ``within_s`` seconds."""
     async with asyncio.timeout(within_s):
         while True:

@@ -28,7 +28,7 @@ jobs:
     timeout-minutes: ${{ inputs.minutes || 90 }}
     container:
       # It has git, make and a compiler.
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       # Tests wait until killed processes are gone, which needs an init process. Browsers need shared memory.
       options: --init --shm-size 2g
       volumes:
@@ -44,9 +44,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
-      - name: Install the npm that wrote the lock file
-        run: npm install --global npm@11
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

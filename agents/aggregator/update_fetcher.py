@@ -31,7 +31,7 @@ def batches(updates: Sequence[PendingUpdate]) -> Iterator[list[PendingUpdate]]:
 
 async def fetch_in_order(
     objects: ObjectStore, updates: Sequence[PendingUpdate]
-) -> AsyncGenerator[Sequence[FetchedUpdate], None]:
+) -> AsyncGenerator[Sequence[FetchedUpdate]]:
     """Yield one batch after the other. Each is emptied when the next is requested. Use ``contextlib.aclosing``.
 
     Raises:

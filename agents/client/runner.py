@@ -179,7 +179,7 @@ class Client:
         while True:
             began = time.monotonic()
             try:
-                await self._keep_connection()
+                await self._connect()
             except (OSError, TimeoutError, websockets.WebSocketException) as error:
                 self._reminder.waits(
                     f"no gateway at {without_login(self._url)}: {why_unreachable(error)}{TRYING_AGAIN}"
@@ -197,22 +197,6 @@ class Client:
             # A random part, so that many clients do not reconnect at the same moment.
             await asyncio.sleep(pause * random.uniform(0.5, 1.0))
             pause = min(LAST_PAUSE_S, pause * 2)
-
-    async def _keep_connection(self) -> None:
-        """Keep one connection in a separate task, so that a cancellation is not lost.
-
-        If a task group is cancelled at the moment in which one of its tasks fails, Python 3.11 raises only the failure.
-        """
-        connection = asyncio.create_task(self._connect())
-        try:
-            await asyncio.wait([connection])
-        finally:
-            connection.cancel()
-            await asyncio.gather(connection, return_exceptions=True)
-        if connection.cancelled():
-            # Before Python 3.11.3, the timeout for closing a dead connection ends the task like this.
-            raise TimeoutError
-        connection.result()
 
     async def _connect(self) -> None:
         async with open_socket(self._url, self._tls) as socket:

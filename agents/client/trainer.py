@@ -14,7 +14,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import numpy as np
 from pydantic import BaseModel, ValidationError
@@ -47,7 +47,6 @@ INLINE_S = 0.01
 connection can wait that long."""
 log = logging.getLogger(__name__)
 Progress = Callable[[TaskProgress], None]
-Schema = TypeVar("Schema", bound=BaseModel)
 
 
 class MalformedObjectError(FedbusError):
@@ -110,7 +109,7 @@ class _BaseTrainer(ABC):
         uploads = await self._round(task)
         try:
             return await self._train(task, uploads, lambda report: progress(uploads.public_progress(report)), began)
-        except (TaskGivenUpError, StatementError):
+        except TaskGivenUpError, StatementError:
             raise
         except FedbusError as error:
             if (public := uploads.public_error(error)) is error:
@@ -251,7 +250,7 @@ def _as_engine_error() -> Iterator[None]:
         raise EngineError(f"the training has failed: {type(error).__name__}: {error}") from error
 
 
-def _parse_object(schema: type[Schema], data: bytes) -> Schema:
+def _parse_object[Schema: BaseModel](schema: type[Schema], data: bytes) -> Schema:
     """Parse a JSON object.
 
     Raises:

@@ -11,14 +11,11 @@ import pkgutil
 from collections.abc import Iterable
 from pathlib import Path
 from types import ModuleType
-from typing import ClassVar, Literal, Protocol, TypeVar
+from typing import ClassVar, Literal, Protocol
 
 
 class _Named(Protocol):
     NAME: ClassVar[str]
-
-
-Named = TypeVar("Named", bound=_Named)
 
 
 def extension_modules(name: Literal["run_kinds", "strategies", "routes"]) -> list[ModuleType]:
@@ -34,7 +31,7 @@ def modules_in(package: str) -> list[ModuleType]:
     return [importlib.import_module(f"{package}.{name}") for name in names]
 
 
-def named_classes(base: type[Named], modules: Iterable[ModuleType]) -> dict[str, type[Named]]:
+def named_classes[Named: _Named](base: type[Named], modules: Iterable[ModuleType]) -> dict[str, type[Named]]:
     """Return the subclasses of ``base`` that these modules define with a ``NAME``, sorted by that name.
 
     Raises:

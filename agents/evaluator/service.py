@@ -7,7 +7,7 @@ import contextlib
 import logging
 from collections import OrderedDict
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -51,8 +51,6 @@ ATTEMPTS = 5
 """How often a model is tried, by any evaluator, before its evaluation fails."""
 _PAYLOAD: Any = ModelEvaluated
 """``ModelEvaluated`` as ``Any``, to build an incomplete event whose subject is then looked up."""
-K = TypeVar("K")
-V = TypeVar("V")
 log = logging.getLogger(__name__)
 
 
@@ -241,7 +239,7 @@ class Evaluator:
             _, updated = scores_in(evaluated, details)
             _keep(self._base, run, updated, RUNS_KEPT)
             return self._base[run]
-        except (ObjectMissingError, ObjectCorruptError, ValueError):
+        except ObjectMissingError, ObjectCorruptError, ValueError:
             log.warning("the details of an evaluation cannot be read", extra={"run": run, "round": evaluated.round})
             return None
 
@@ -297,7 +295,7 @@ class Evaluator:
         )
 
 
-def _keep(kept: OrderedDict[K, V], key: K, value: V, most: int) -> None:
+def _keep[K, V](kept: OrderedDict[K, V], key: K, value: V, most: int) -> None:
     """Add a value to a cache, and drop the oldest ones beyond ``most``."""
     kept[key] = value
     while len(kept) > most:

@@ -111,7 +111,7 @@ class StoredRun:
                 raise ValueError
             lines = map(JournalLine.model_validate_json, journal.splitlines())
             self.summed = {line.record.round: line for line in lines}
-        except (FileNotFoundError, ValueError, StatementError):
+        except FileNotFoundError, ValueError, StatementError:
             # The error of the parser could quote the key.
             raise HelperFolderError(f"the key or the journal in {path} is missing or damaged") from None
         remove_half_written(path)

@@ -141,7 +141,7 @@ class _FollowedRun:
                 # no reaction while the feed catches up, because the helper's reaction may follow in the feed.
                 if self._is_caught_up and isinstance(item.stored.event.data, RoundClosed | SealsChecked):
                     await self._act()
-        except (GatewayUnreachableError, OSError):
+        except GatewayUnreachableError, OSError:
             raise
         except RequestRefusedError as error:
             # With these two codes, the gateway rejects the message itself, so a new connection would not help.

@@ -177,7 +177,7 @@ def _error_text(content: bytes) -> str:
     """Return the error that some servers send with status 200, or an empty string."""
     try:
         body = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ""
     error = body.get("error") if isinstance(body, dict) else None
     if isinstance(error, dict):

@@ -64,7 +64,7 @@ class ConvNext:
         # The picture is not cropped, so that the labeller sees all that the trained model sees.
         resized = picture.convert("RGB").resize((SIDE, SIDE), Image.Resampling.BICUBIC)
         values = np.asarray(resized, np.float32)[None] / np.float32(255)
-        return (values - self._mean) / self._std
+        return np.divide(values - self._mean, self._std, dtype=np.float32)
 
 
 def float32_graph() -> bytes:

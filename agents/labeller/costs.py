@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import numpy as np
 from numpy.typing import NDArray
@@ -44,7 +44,6 @@ _WRITE_FACTOR = 1.25
 """Price of a token that is written into the cache, divided by that of other input. This ratio of GPT-6 applies to each
 entry without ``cache_write``."""
 Detail = Literal["low", "high"]
-T = TypeVar("T")
 
 
 class ModelFacts(BaseModel):
@@ -195,7 +194,7 @@ def _unusable(path: Path, what: str) -> LabellingError:
     return LabellingError(f"the price file {path} cannot be used: {what}", hint="check FEDBUS_LABELLER_PRICES")
 
 
-def _entry(entries: Mapping[str, T], model: str) -> T | None:
+def _entry[T](entries: Mapping[str, T], model: str) -> T | None:
     """Return a model's entry, or that of the same name without a date."""
     return entries.get(model, entries.get(_DATED.sub("", model)))
 

@@ -36,7 +36,7 @@ def json_values(text: str) -> Iterator[Any]:
             return
         try:
             value, position = decoder.raw_decode(text, begin.start())
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             position = begin.end()
         else:
             yield value

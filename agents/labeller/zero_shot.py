@@ -45,7 +45,7 @@ class ZeroShotClassifier:
     def raw_labels(self, features: NDArray[np.float32]) -> list[RawLabel]:
         """Return the raw labels for the image encoder's features [n, width]."""
         embeddings = unit_rows(features.astype(np.float64)).astype("<f2")
-        return list(map(self._raw_label, self.teacher.probabilities(features), embeddings))
+        return list(map(self._raw_label, self.teacher.probabilities(features), embeddings, strict=True))
 
     def _raw_label(self, probabilities: NDArray[np.float64], embedding: NDArray[np.float16]) -> RawLabel:
         # Doubt between two classes is no reason to leave a photo out. Only one that fits none of them gets no label.

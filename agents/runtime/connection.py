@@ -132,7 +132,7 @@ def read_connection(store: Path = DEFAULT_STORE) -> InstanceInfo | None:
     """
     try:
         instance = InstanceInfo.model_validate_json((store / FILE_NAME).read_bytes())
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         return None
     if instance.passwords:
         instance = instance.model_copy(update={"passwords": _with_added_roles(instance.passwords)})

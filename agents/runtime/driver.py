@@ -17,7 +17,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from datetime import datetime
 from enum import Enum, auto
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from uuid import uuid4
 
 import numpy as np
@@ -43,7 +43,6 @@ from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen, Ref
 
-T = TypeVar("T")
 LOST_OBJECT = (ObjectMissingError, ObjectCorruptError)
 """The errors of an object that cannot be read, however often one tries."""
 
@@ -272,7 +271,7 @@ class Driver(ABC):
         self.report(aggregation, error)
         aggregation.fail(error)
 
-    async def _compute(self, function: Callable[..., T], *arguments: object) -> T:
+    async def _compute[T](self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.to_thread(function, *arguments) if self._uses_broker else function(*arguments)
 
 
@@ -289,7 +288,7 @@ def bytes_of(content: NDArray[np.float32] | bytes) -> memoryview:
     return memoryview(content) if isinstance(content, bytes) else content.astype("<f4", copy=False).data
 
 
-def without_waiting(work: Coroutine[Any, Any, T]) -> T:
+def without_waiting[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never waits, such as one of a driver with objects in memory. It needs no event loop."""
     try:
         work.send(None)

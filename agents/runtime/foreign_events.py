@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator
 from dataclasses import dataclass
-from typing import Protocol, TypeVar, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from pydantic import BaseModel, ValidationError
 
@@ -44,8 +44,6 @@ RUNS_KEPT = 8
 """Runs whose facts stay in memory. A dataset can list 100,000 users."""
 _UNREADABLE = (ObjectMissingError, ObjectCorruptError)
 _ABOUT_A_MODEL = (events.ModelEvaluated, events.EvaluationFailed, events.UserEvaluated)
-P = TypeVar("P", bound=Payload)
-D = TypeVar("D", bound=BaseModel)
 
 
 class _ImpossibleError(Exception):
@@ -54,7 +52,7 @@ class _ImpossibleError(Exception):
 
 @runtime_checkable
 class _ReadsRanges(Protocol):
-    def stream(self, ref: Ref, *, end: int) -> AsyncGenerator[bytes, None]: ...
+    def stream(self, ref: Ref, *, end: int) -> AsyncGenerator[bytes]: ...
 
 
 @dataclass(frozen=True)
@@ -280,7 +278,7 @@ class _Check:
 
     # Earlier events
 
-    async def _earlier(self, kind: type[P], **tokens: object) -> P:
+    async def _earlier[P: Payload](self, kind: type[P], **tokens: object) -> P:
         """Return an event of the run that has to come before the checked one."""
         found = await _find(self._history, kind, run=self._started.run, **tokens)
         if found is None:
@@ -311,7 +309,7 @@ class _Check:
         except _UNREADABLE as error:
             _require(await self._may_be_deleted(), f"{field}: {error.message}")
 
-    async def _document(self, field: str, ref: Ref, schema: type[D]) -> D | None:
+    async def _document[D: BaseModel](self, field: str, ref: Ref, schema: type[D]) -> D | None:
         """Return the JSON object to which a field refers, or None if the run has deleted it since."""
         try:
             return schema.model_validate_json(await self._history.objects.get(ref))
@@ -345,7 +343,7 @@ class _Check:
             return None
 
 
-async def _find(history: History, kind: type[P], **tokens: object) -> P | None:
+async def _find[P: Payload](history: History, kind: type[P], **tokens: object) -> P | None:
     subject = filter_of(kind, **{name: str(value) for name, value in tokens.items()})
     stored = await history.find(subject)
     data = stored.event.data if stored else None

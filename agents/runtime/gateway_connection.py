@@ -18,7 +18,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from datetime import UTC, datetime
 from http import HTTPStatus
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import httpx2
 from pydantic import BaseModel
@@ -31,8 +31,6 @@ from fedbus.bus.errors import FedbusError, MalformedEventError
 from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event, Stored, parse_event
 
-T = TypeVar("T")
-M = TypeVar("M", bound=BaseModel)
 SILENCE_S = 45.0
 """Seconds without data after which a connection counts as lost. The gateway sends something every 15 seconds."""
 FIRST_PAUSE_S = 0.1
@@ -134,7 +132,7 @@ class Retries:
         self._began = time.monotonic()
 
 
-async def patiently(request: Callable[[], Awaitable[T]]) -> T:
+async def patiently[T](request: Callable[[], Awaitable[T]]) -> T:
     """Repeat a request until the gateway itself has answered or refused it."""
     retries = Retries()
     while True:
@@ -159,7 +157,7 @@ class GatewayConnection:
         self._list_digest = ""
         self.failures = 0
 
-    async def list_runs(self, path: str, kind: type[M], *, waits: bool) -> M:
+    async def list_runs[M: BaseModel](self, path: str, kind: type[M], *, waits: bool) -> M:
         """Return a list of runs. With ``waits``, the gateway waits some seconds for a change from the previous one."""
         try:
             known = {"known": self._list_digest} if waits else {}
@@ -173,7 +171,7 @@ class GatewayConnection:
         self._list_digest = hashlib.sha256(body).hexdigest()
         return listed
 
-    async def events(self, run: str, *, since: int = 0) -> AsyncGenerator[FeedEvent | None, None]:
+    async def events(self, run: str, *, since: int = 0) -> AsyncGenerator[FeedEvent | None]:
         """Yield a run's events after the stream position ``since``, until an error ends the feed.
 
         A single None marks the end of the stored events. Those after it are new.
@@ -266,7 +264,7 @@ def http_client(address: Address) -> httpx2.AsyncClient:
     )
 
 
-def _parse_list(kind: type[M], body: bytes) -> M:
+def _parse_list[M: BaseModel](kind: type[M], body: bytes) -> M:
     """Parse a list of runs. If that fails, try again without the fields that a later version has added."""
     with contextlib.suppress(ValueError):
         return kind.model_validate_json(body)

@@ -31,6 +31,6 @@ def is_listening(url: str) -> bool:
         parts = urlsplit(url)
         port = parts.port or (443 if parts.scheme == "https" else 80)
         socket.create_connection((parts.hostname or "", port), timeout=CONNECT_S).close()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True

@@ -29,7 +29,7 @@ async def has_heartbeat(role: str, settings: BusSettings | None = None, *, withi
             async for heartbeat in items:
                 if heartbeat.role == role and CRASHED not in heartbeat.state:
                     return True
-    except (TimeoutError, FedbusError):
+    except TimeoutError, FedbusError:
         pass
     return False
 

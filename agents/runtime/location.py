@@ -123,7 +123,7 @@ class Location:
             )
         return path
 
-    async def stream(self, ref: Ref, *, start: int, end: int) -> AsyncGenerator[bytes, None]:
+    async def stream(self, ref: Ref, *, start: int, end: int) -> AsyncGenerator[bytes]:
         """Yield the bytes from ``start`` up to ``end`` of an edge's examples in chunks, without checking their digest.
 
         Raises:

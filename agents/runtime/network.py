@@ -19,11 +19,9 @@ def is_loopback(host: str) -> bool:
     if host == "localhost" or host.endswith(".localhost"):
         return True
     try:
-        address = ipaddress.ip_address(host)
+        return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return False
-    # Python before 3.13 does not count ::ffff:127.0.0.1 as loopback.
-    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
 
 
 def network_addresses(listens_on: str) -> list[str]:

@@ -188,7 +188,7 @@ def _listed_in(path: Path) -> dict[str, str | None]:
     """Return the digest of each file that a manifest or a list of an unfinished build names."""
     try:
         files = json.loads(path.read_bytes())["files"]
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return {}
     return {file["path"]: file.get("sha256") for file in files.values() if file is not None}
 

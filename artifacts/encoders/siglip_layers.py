@@ -28,7 +28,7 @@ def image_encoder(model: NamedWeights, config: LayersConfig) -> Encoder:
     weights = model.below("vision_model")
     head = weights.below("head")
     matrices = np.split(head["attention.in_proj_weight"], 3)
-    of_probe, keys, values = map(Affine, matrices, np.split(head["attention.in_proj_bias"], 3))
+    of_probe, keys, values = map(Affine, matrices, np.split(head["attention.in_proj_bias"], 3), strict=True)
     # The query depends on no token, so it is the bias of a matrix of zeros.
     queries = Affine(np.zeros_like(of_probe.weight), of_probe.of(head["probe"].ravel()))
     after_attention = map(head.affine, ("attention.out_proj", "layernorm", "mlp.fc1", "mlp.fc2"))

@@ -39,7 +39,7 @@ def machine_runtime() -> str | None:
         with _CPU_INFO.open() as lines:
             flags = next((line for line in lines if line.startswith("flags")), "").split()
         name = f"openvino {metadata.version('openvino')}"
-    except (OSError, metadata.PackageNotFoundError):
+    except OSError, metadata.PackageNotFoundError:
         return None
     if not _INSTRUCTIONS.issubset(flags):
         return None

@@ -1,12 +1,11 @@
-"""Provide the base of the native engines: onnxruntime's sessions, opened without torch, with checked inputs.
+"""Provide the base of the native engines: onnxruntime's sessions, with checked inputs.
 
-Other modules import onnxruntime from here, so that it never loads torch.
+Other modules import onnxruntime from here, so that a damaged installation gets one clear message.
 """
 
 from __future__ import annotations
 
 import math
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -18,20 +17,12 @@ from fedbus.artifacts.engines import repair_command
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ArtifactManifest
 
-# onnxruntime's training build imports torch if it is installed, which takes seconds.
-_torch_is_absent = "torch" not in sys.modules
-if _torch_is_absent:
-    # None makes `import torch` fail, and onnxruntime then continues without it. Training sessions do not need torch.
-    sys.modules["torch"] = None  # type: ignore[assignment]
 try:
     from onnxruntime import InferenceSession
     from onnxruntime.capi import _pybind_state as ort
 except ImportError as error:
-    # onnxruntime and its training build install into the same folder, so uninstalling one deletes files of the other.
+    # All builds of onnxruntime install into the same folder, so uninstalling one deletes files of the others.
     raise EngineError(f"onnxruntime is missing or damaged: {error}", hint=repair_command()) from error
-finally:
-    if _torch_is_absent:
-        del sys.modules["torch"]
 # A program that has imported onnxruntime before fedbus has missed the switch in ``usage_reports.py``.
 ort.disable_telemetry_events()
 

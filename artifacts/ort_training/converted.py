@@ -1,7 +1,7 @@
 """Train with the files for onnxruntime's training build, but on an onnxruntime package without training API.
 
-Artifacts of early fedbus versions have files only for the training build, which does not exist for Python 3.12 and
-newer. `standard_gradients.py` turns their ``training_model.onnx`` into an ordinary graph that returns the gradients,
+Artifacts of early fedbus versions have files only for the training build, which not every machine
+has. `standard_gradients.py` turns their ``training_model.onnx`` into an ordinary graph that returns the gradients,
 and this engine applies the optimizer in numpy.
 """
 

@@ -1,23 +1,20 @@
-"""Train natively with onnxruntime's training build, without the parts of its Python API that import torch."""
+"""Train natively with onnxruntime's training build."""
 
 from __future__ import annotations
 
 import os
-import tempfile
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.artifacts.engines.sessions import Floats, InferenceSession, SessionEngine, check_batch, opening, ort
+from fedbus.artifacts.engines.sessions import Floats, InferenceSession, SessionEngine, check_batch, opening
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.ort_training.child import TrainingBuild
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
-
-_TRAINABLE_ONLY = True
-"""Argument of onnxruntime's methods for parameters, which makes them leave out the frozen ones."""
+from fedbus.artifacts.ort_training.process import TrainingProcess
 
 
 class NativeTrainer(SessionEngine):
@@ -34,14 +31,11 @@ class NativeTrainer(SessionEngine):
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
         super().__init__(manifest, threads)
         self._files = {role: os.fspath(path) for role, path in files.items()}
-        self._device = ort.OrtDevice(ort.OrtDevice.cpu(), ort.OrtDevice.default_memory(), 0)
+        self._process = TrainingProcess()
         self._backbone = manifest.prefix if "prefix_model" in files else None
         """The description of the backbone's results. Its session is `_prefix`, which the base class runs."""
         self._rate: float | None = None
         """The learning rate that `begin` has written into the optimizer model, if any."""
-        self._optimizer: Any = None
-        self._module: Any = None
-        self._state: Any = None
         self._trained = False
         """Whether a training step was taken since the last `begin`."""
         self._optimizer_model = b""
@@ -49,9 +43,6 @@ class NativeTrainer(SessionEngine):
             with opening():
                 self._prefix = InferenceSession(self._files["prefix_model"], self.options)
         self._open()
-
-    def __del__(self) -> None:
-        self._close()
 
     def begin(self, base: Floats, learning_rate: float | None) -> None:
         """Start a task: set the parameters to `base`, set the learning rate, and reset the optimizer.
@@ -74,16 +65,11 @@ class NativeTrainer(SessionEngine):
     def load_parameters(self, parameters: Floats) -> None:
         """Set the trainable parameters from one buffer, float32 [trainable_count]."""
         self._check_parameters(parameters)
-        values = np.ascontiguousarray(parameters)
-        self._module.copy_buffer_to_parameters(ort.OrtValue.ortvalue_from_numpy(values, self._device), _TRAINABLE_ONLY)
+        self._process.call(TrainingBuild.load_parameters, np.ascontiguousarray(parameters))
 
     def parameters(self) -> Floats:
         """Return a copy of the trainable parameters as one buffer, float32 [trainable_count]."""
-        shape = [self.manifest.trainable_count]
-        value = ort.OrtValue.ortvalue_from_shape_and_type(shape, np.float32, self._device)
-        self._module.copy_parameters_to_buffer(value, _TRAINABLE_ONLY)
-        # OrtValue.numpy() may share memory with the value, which is freed when this method returns.
-        return np.array(value.numpy(), dtype=np.float32, copy=True)
+        return self._process.call(TrainingBuild.parameters)
 
     def features(self, inputs: Floats) -> Floats:
         """Return the activations of the frozen backbone. Return inputs unchanged that are such activations already."""
@@ -105,12 +91,9 @@ class NativeTrainer(SessionEngine):
         losses = 0.0
         logits = []
         for part, targets in zip(self._parts(self.features(inputs)), self._parts(labels), strict=True):
-            fetches = ort.OrtValueVector()
-            # The step puts the loss and then the logits into `fetches`.
-            self._module.eval_step([part, targets], fetches)
-            losses += float(fetches[0].numpy()) * len(part)
-            # OrtValue.numpy() may share memory with the value, which is freed after this iteration.
-            logits.append(np.array(fetches[1].numpy(), dtype=np.float32, copy=True))
+            loss, part_logits = self._process.call(TrainingBuild.evaluate, part, targets)
+            losses += loss * len(part)
+            logits.append(part_logits)
         return losses / len(labels), np.concatenate(logits)
 
     def train_step(self, inputs: Floats, labels: NDArray[np.int64]) -> float:
@@ -118,11 +101,7 @@ class NativeTrainer(SessionEngine):
         self._check_labels(labels, len(inputs))
         features = self.features(inputs)
         self._trained = True
-        fetches = ort.OrtValueVector()
-        self._module.train_step([np.ascontiguousarray(features), labels], fetches)
-        self._optimizer.optimizer_step()
-        self._module.lazy_reset_grad()
-        return float(fetches[0].numpy())
+        return self._process.call(TrainingBuild.train_step, np.ascontiguousarray(features), labels)
 
     def set_optimizer(self, model: bytes) -> None:
         """Replace the optimizer model and reset the optimizer's state."""
@@ -144,24 +123,17 @@ class NativeTrainer(SessionEngine):
             self._open()
             self.load_parameters(parameters)
 
-    def _close(self) -> None:
-        # Module and optimizer hold unowned pointers into the state, so they must be freed first.
-        self._optimizer = None
-        self._module = None
-        self._state = None
-
     def _open(self) -> None:
         """Open new sessions, which resets the parameters to those of the checkpoint and clears the optimizer."""
-        self._close()
         part = "" if self._backbone is None else "suffix_"
         with opening():
             training = self._files[f"{part}training_model"]
             evaluation = self._files[f"{part}eval_model"]
-            self._state = ort.load_checkpoint(self._files[f"{part}checkpoint"])
-            self._module = ort.Module(training, self._state, evaluation, self._device, self.options)
+            checkpoint = self._files[f"{part}checkpoint"]
+            threads = self.options.intra_op_num_threads
+            count = self._process.call(TrainingBuild.open_model, training, evaluation, checkpoint, threads)
             if not self._optimizer_model:
                 self._optimizer_model = Path(self._files["optimizer_model"]).read_bytes()
-        count = self._module.get_parameters_size(_TRAINABLE_ONLY)
         if count != self.manifest.trainable_count:
             raise EngineError(
                 f"the training model has {count} trainable parameters, expected {self.manifest.trainable_count} as in "
@@ -170,8 +142,5 @@ class NativeTrainer(SessionEngine):
         self._open_optimizer()
 
     def _open_optimizer(self) -> None:
-        # The C++ constructor takes only a path.
-        with tempfile.NamedTemporaryFile(suffix=".onnx") as stream, opening("the optimizer model"):
-            stream.write(self._optimizer_model)
-            stream.flush()
-            self._optimizer = ort.Optimizer(stream.name, self._state, self._device, self.options)
+        with opening("the optimizer model"):
+            self._process.call(TrainingBuild.open_optimizer, self._optimizer_model)

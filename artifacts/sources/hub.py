@@ -161,7 +161,7 @@ def load_pretrained(model_class: Any, source: str, *, optional: tuple[str, ...] 
 def _cached(source: str, name: str) -> Path | None:
     try:
         path = try_to_load_from_cache(source, name)
-    except (HFValidationError, OSError):
+    except HFValidationError, OSError:
         return None
     return Path(path) if isinstance(path, str) else None
 
@@ -338,7 +338,7 @@ def fetch_licence(source: str) -> str:
     front = re.match(r"\s*---\s*\n(.*?)\n---", read_text(card), re.DOTALL) if card else None
     try:
         facts = yaml.load(front[1], yaml.BaseLoader) if front else None
-    except (yaml.YAMLError, RecursionError):
+    except yaml.YAMLError, RecursionError:
         facts = None
     declared = facts.get("license") if isinstance(facts, dict) else None
     entries = declared if isinstance(declared, list) else [declared]

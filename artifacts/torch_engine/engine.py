@@ -9,7 +9,7 @@ import logging
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import onnx
@@ -25,7 +25,6 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.torch_engine.device import DeviceError, bytes_per_call, computing
 from fedbus.artifacts.torch_engine.graph import DeviceWeights, Graph
 
-T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 MOST_USERS = 512
@@ -176,7 +175,7 @@ class TorchEngine:
 
         return np.concatenate(self._in_parts(role, run, examples))
 
-    def _in_parts(self, role: str, run: Callable[..., T], *arrays: NDArray[Any]) -> list[T]:
+    def _in_parts[T](self, role: str, run: Callable[..., T], *arrays: NDArray[Any]) -> list[T]:
         """Call a function with as many rows of the arrays at a time as fit into the memory, and return the results.
 
         If the memory runs out, the limit for this `role` is halved for good.

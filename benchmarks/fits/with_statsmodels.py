@@ -43,7 +43,7 @@ def pooled_estimates(rows: pd.DataFrame, result: FitResult, label: str, event: s
         fitted = sm.Logit(_has_value(rows[label], result.classes[1]), design).fit(disp=False)
     else:
         fitted = sm.OLS(rows[label].to_numpy(), design).fit()
-    return [*map(Estimate, fitted.params, fitted.bse, fitted.pvalues)][: len(compared)]
+    return [*map(Estimate, fitted.params, fitted.bse, fitted.pvalues, strict=True)][: len(compared)]
 
 
 def compared_effects(result: FitResult) -> list[Effect]:

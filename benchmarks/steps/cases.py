@@ -101,8 +101,8 @@ class _Block(nn.Module):
         attended = nn.functional.scaled_dot_product_attention(query, key, value, is_causal=True)
         hidden = hidden + self.attention["o_proj"](attended.transpose(1, 2).flatten(2))
         activations = nn.functional.gelu(self.mlp["fc1"](self.layernorm_after(hidden)))
-        outputs: torch.Tensor = self.mlp["fc2"](activations)
-        return hidden + outputs
+        outputs: torch.Tensor = hidden + self.mlp["fc2"](activations)
+        return outputs
 
 
 class _Gpt(nn.Module):

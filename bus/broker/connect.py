@@ -234,7 +234,7 @@ async def is_same_stream(get_info: Callable[[], Awaitable[StreamInfo]], created:
     while True:
         try:
             info = await get_info()
-        except (APIError, PermissionDeniedError):
+        except APIError, PermissionDeniedError:
             # The broker may still be starting, so ask again until the deadline.
             pass
         else:

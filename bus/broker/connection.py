@@ -11,7 +11,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import datetime
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import nats.errors
 import nats.js.errors
@@ -38,7 +38,6 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.private_fields import PrivateFields
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
-T = TypeVar("T")
 MAX_SILENCE_S = 5.0
 """Seconds without a reply after which another broker is tried. This one may be cut off from the cluster."""
 IN_TOUCH_S = 3.0
@@ -190,7 +189,7 @@ class BrokerConnection:
         """Remember the identity of the event stream. After a reconnect, the broker must have the same stream."""
         self._stream_created = (await self.stream_info(EVENT_STREAM)).created
 
-    async def persist(self, attempt: Callable[[], Awaitable[T]], *, resuming: bool = False) -> T:
+    async def persist[T](self, attempt: Callable[[], Awaitable[T]], *, resuming: bool = False) -> T:
         """Repeat ``attempt`` until the broker replies, and return its result.
 
         The attempt must be safe to repeat, because a reply can be lost after the request took effect.

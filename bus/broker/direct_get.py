@@ -72,7 +72,7 @@ async def read_stored(
     start: int = 1,
     batch: int = 256,
     stall_s: float = STALL_S,
-) -> AsyncGenerator[DirectMessage, None]:
+) -> AsyncGenerator[DirectMessage]:
     """Yield the messages on ``subject`` from sequence ``start`` on, in order.
 
     Any replica may answer, and it may be behind. Where its messages end, the stream's leader is asked for the next one.
@@ -168,7 +168,7 @@ async def read_last(
 
 async def read_at_leader(
     connection: BrokerConnection, stream: str, subject: str, *, start: int
-) -> AsyncGenerator[DirectMessage, None]:
+) -> AsyncGenerator[DirectMessage]:
     """Yield the messages on ``subject`` from sequence ``start`` on, in order, each from the stream's leader.
 
     This takes one round trip for each message, and works even if a replica has lost some.

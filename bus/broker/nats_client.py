@@ -8,7 +8,7 @@ import re
 from collections.abc import Awaitable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import nats.errors
 import nats.js.errors
@@ -17,7 +17,6 @@ from nats.aio.transport import TcpTransport
 
 from fedbus.bus.broker.nats_errors import TlsMissingError
 
-T = TypeVar("T")
 BEST_EFFORT_S = 0.4
 """Seconds for a call that should not delay the end of a program."""
 _READ_BYTES = 1 << 20
@@ -80,17 +79,10 @@ class NatsClient(Client):
                 transport.close()
 
     async def _connect_to_server(self, s: Any) -> None:
-        """Open the socket, and make its transport join pending lines into a single ``write``.
-
-        nats-py would use asyncio's ``writelines``. From Python 3.12 to 3.13.5, that raises a TypeError once the
-        connection is lost (https://github.com/python/cpython/issues/136234), which ends the writing task or interrupts
-        ``close``. ``write`` drops the data instead, and the reading task notices the loss.
-        """
+        """Open the socket, and let it receive in large parts."""
         await super()._connect_to_server(s)
-        transport: Any = self._transport
-        transport.writelines = lambda lines: transport.write(b"".join(lines))
-        if isinstance(transport, TcpTransport):
-            _receive_in_large_parts(transport)
+        if isinstance(self._transport, TcpTransport):
+            _receive_in_large_parts(self._transport)
 
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
         """Send the login only over TLS if one of the addresses begins with ``tls://``, also when reconnecting.
@@ -121,12 +113,10 @@ def _receive_in_large_parts(transport: Any) -> None:
     transport._io_reader._limit = _READ_BYTES
 
 
-async def cancellable(call: Awaitable[T]) -> T:
+async def cancellable[T](call: Awaitable[T]) -> T:
     """Return the result of a nats-py call, but raise CancelledError if the task was cancelled meanwhile.
 
-    nats-py 2.16 can lose a cancellation. Its requests use ``asyncio.wait_for``, which in Python 3.11 returns the
-    result if it arrives together with the cancellation. Its ``publish`` ignores a cancellation while it waits for a
-    full buffer.
+    ``publish`` of nats-py ignores a cancellation while it waits for a full buffer.
     """
     task = asyncio.current_task()
     cancels = task.cancelling() if task else 0

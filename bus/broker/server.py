@@ -140,7 +140,7 @@ class _BrokerProcess:
             log.warning("the disk has free space again; restarting the broker")
             try:
                 await self.start()
-            except (OSError, ServerStartError):
+            except OSError, ServerStartError:
                 # The disk can fill up again at any moment.
                 if not is_full(self._store):
                     raise

@@ -291,7 +291,7 @@ class Bucket:
         ack = await self._pipeline.send_batch(messages)
         try:
             await _wait_for_ack(ack)
-        except (nats.errors.Error, TimeoutError):
+        except nats.errors.Error, TimeoutError:
             return False
         finally:
             self._pipeline.forget([ack])
@@ -389,7 +389,7 @@ class Bucket:
 
     def chunks(
         self, meta: Meta, sequence: int, batch: int, *, at_leader: bool = False
-    ) -> AsyncGenerator[DirectMessage, None]:
+    ) -> AsyncGenerator[DirectMessage]:
         """Yield the chunk messages of an object from ``sequence`` on.
 
         They come from any replica, or from the leader (``at_leader``), which is slower.
@@ -416,7 +416,7 @@ class Bucket:
                 orphans.append((nuid, newest.time))
         return orphans
 
-    def _stored(self, subject: str, start: int, batch: int) -> AsyncGenerator[DirectMessage, None]:
+    def _stored(self, subject: str, start: int, batch: int) -> AsyncGenerator[DirectMessage]:
         return read_stored(self.connection, self.stream, subject, start=start, batch=batch, stall_s=self._stall_s)
 
     def _meta_subject(self, name: str) -> str:

@@ -8,7 +8,7 @@ import hashlib
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
 from nats.js.errors import NotFoundError
 
@@ -25,7 +25,6 @@ _BATCH_CHUNKS = 16
 """Chunks that are requested at a time."""
 CHUNKS_PER_THREAD = 8
 """Chunks of a file that a thread processes at a time. Handing over a single one costs about as much as hashing it."""
-T = TypeVar("T")
 
 
 class ObjectReader:
@@ -130,17 +129,17 @@ class ObjectReader:
         else:
             await self._with_fallback(ref, through)
 
-    async def _with_fallback(self, ref: Ref | str, read: Callable[[], Awaitable[T]]) -> T:
+    async def _with_fallback[T](self, ref: Ref | str, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``read``. Call it again while the leader or another upload may have the object."""
         while True:
             before = self._failed_claims()
             try:
                 return await read()
-            except (ObjectCorruptError, ObjectMissingError):
+            except ObjectCorruptError, ObjectMissingError:
                 if not await self._has_alternative(ref, before):
                     raise
 
-    async def stream(self, ref: Ref | str, *, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
+    async def stream(self, ref: Ref | str, *, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes]:
         """Yield the bytes from ``start`` up to ``end`` in chunks. Memory use does not depend on the object's size.
 
         A whole object is verified, and its last chunk is held back until then. A partial read has no digest, unlike a
@@ -162,12 +161,12 @@ class ObjectReader:
                         has_yielded = True
                         yield part
                 return
-            except (ObjectCorruptError, ObjectMissingError):
+            except ObjectCorruptError, ObjectMissingError:
                 # Bytes that were yielded cannot be taken back.
                 if has_yielded or not await self._has_alternative(ref, before):
                     raise
 
-    async def _stream(self, ref: Ref | str, start: int, end: int | None) -> AsyncGenerator[bytes, None]:
+    async def _stream(self, ref: Ref | str, start: int, end: int | None) -> AsyncGenerator[bytes]:
         """Make one attempt at ``stream``, with the best claim that is left."""
         meta, ref = await self._resolve(ref)
         stop = ref.size if end is None else end
@@ -295,7 +294,7 @@ class ObjectReader:
         at_leader = meta.claim in self._suspect
         try:
             yield
-        except (ObjectCorruptError, ObjectMissingError):
+        except ObjectCorruptError, ObjectMissingError:
             if at_leader:
                 self._refuted.add(meta.claim)
             else:
@@ -354,9 +353,7 @@ class ObjectReader:
             metas += await bucket.confirmed_candidates(name, last_sequence)
         return next(filter(may_be_true, metas), metas[0] if metas else None)
 
-    async def _chunks(
-        self, meta: Meta, ref: Ref, start: int, *, hashed: bool
-    ) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def _chunks(self, meta: Meta, ref: Ref, start: int, *, hashed: bool) -> AsyncGenerator[tuple[int, bytes]]:
         """Yield each chunk with its offset, beginning with the one that contains byte ``start``.
 
         ``hashed`` states whether the caller verifies the digest. If not, missing chunks are detected here.

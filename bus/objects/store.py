@@ -301,7 +301,7 @@ class ObjectStore(ObjectReader):
         """
         try:
             await self.check(ref)
-        except (ObjectMissingError, ObjectCorruptError):
+        except ObjectMissingError, ObjectCorruptError:
             return False
         except ObjectTimeoutError:
             # A slow broker does not mean that the object is damaged.

@@ -237,7 +237,7 @@ class Output:
         try:
             with gzip.open(path) as packed:
                 head = packed.read(_HEAD_BYTES)
-        except (OSError, EOFError, zlib.error):
+        except OSError, EOFError, zlib.error:
             with path.open("rb") as plain:
                 head = plain.read(_HEAD_BYTES)
         return re.match(self.signature.encode(), head, re.DOTALL) is not None

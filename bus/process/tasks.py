@@ -11,11 +11,10 @@ import logging
 import os
 import threading
 from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from fedbus.bus.process.systems import handling_stop_signals
 
-T = TypeVar("T")
 EXIT_TIMEOUT_S = 1.5
 """The usual ``gone_s`` of ``set_by_signals``, so that Ctrl-C works soon even if the broker is frozen or a model still
 computes."""
@@ -55,7 +54,7 @@ async def _end(task: asyncio.Task[None]) -> None:
             raise
 
 
-async def gather_or_cancel(works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+async def gather_or_cancel[T](works: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Return the results of all coroutines in order, like ``asyncio.gather``. If one fails, cancel the others."""
     try:
         async with asyncio.TaskGroup() as group:

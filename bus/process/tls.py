@@ -11,8 +11,8 @@ from fedbus.bus.process.systems import system_tls_context
 def client_context(authority: Path | None) -> ssl.SSLContext:
     """Return TLS settings that trust the authority in this PEM file, or else the authorities of the system.
 
-    Python 3.13 also demands that certificates follow RFC 5280 to the letter. That refuses the authorities of some
-    corporate proxies, which browsers and earlier versions of Python accept (python/cpython#133564). Signatures, dates
+    Python also demands that certificates follow RFC 5280 to the letter. That refuses the authorities of some
+    corporate proxies, which browsers accept (python/cpython#133564). Signatures, dates
     and host names are checked without it.
 
     Raises:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from pydantic import BaseModel, ValidationError
 
 from fedbus.bus.errors import FedbusError
@@ -11,10 +9,8 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
-M = TypeVar("M", bound=BaseModel)
 
-
-async def read_document(bus: EventBus, ref: Ref, model: type[M]) -> M:
+async def read_document[M: BaseModel](bus: EventBus, ref: Ref, model: type[M]) -> M:
     """Return the JSON document in an object.
 
     Raises:

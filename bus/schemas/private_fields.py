@@ -91,6 +91,6 @@ class KeyedFields(PrivateFields):
             plain = AESGCM(self._key).decrypt(nonce, ciphertext, event_subject(event.data).encode())
             fields = event.data.model_dump(mode="json") | json.loads(zlib.decompress(plain))
             data = type(event.data).model_validate(fields)
-        except (InvalidTag, ValueError, TypeError, zlib.error):
+        except InvalidTag, ValueError, TypeError, zlib.error:
             raise MalformedEventError("its privatedata was not encrypted for this subject and broker") from None
         return event.model_copy(update={"data": data, "privatedata": None})

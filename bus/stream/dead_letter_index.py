@@ -339,7 +339,7 @@ def _from_advisory(message: DirectMessage) -> DeadLetter | None:
         fields = json.loads(message.data)
         sequence = int(fields["stream_seq"])
         consumer = str(fields["consumer"])
-    except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+    except ValueError, KeyError, TypeError, OverflowError, RecursionError:
         return None
     reason = f"consumer {consumer} did not acknowledge it in {fields.get('deliveries')} deliveries"
     return DeadLetter(sequence, message.subject, message.time, reason, message.data, consumer, message.sequence)
@@ -356,5 +356,5 @@ def _from_flood(message: DirectMessage) -> DeadLetter | None:
 
 def _read_messages(
     connection: BrokerConnection, subject: str, *, start: int = 1, batch: int = _BATCH_MESSAGES
-) -> AsyncGenerator[DirectMessage, None]:
+) -> AsyncGenerator[DirectMessage]:
     return read_stored(connection, DLQ_STREAM, subject, start=start, batch=batch)

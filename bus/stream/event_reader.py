@@ -159,7 +159,7 @@ class EventReader:
         assert self._reader is not None
         try:
             await self._reader.request(BATCH_EVENTS)
-        except (ConsumerGone, nats.errors.Error):
+        except ConsumerGone, nats.errors.Error:
             await self.close()
             return
         messages = await self._reader.take(BATCH_EVENTS, timeout_s=IDLE_S)

@@ -11,7 +11,7 @@ from __future__ import annotations
 import pkgutil
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.errors import MalformedEventError
@@ -25,8 +25,6 @@ VERDICTS_KEPT = 200_000
 """Verdicts that a connection remembers: those on the labels of two runs with the most users."""
 EVENTS_KEPT = 64
 """Earlier events that a connection remembers. Most checks need the same few, such as the start of a run."""
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class Rules(Protocol):
@@ -127,7 +125,7 @@ class _HistoryBefore:
         return None if stored is None or stored.event.is_foreign else stored
 
 
-def _keep(kept: dict[K, V], key: K, value: V, most: int) -> None:
+def _keep[K, V](kept: dict[K, V], key: K, value: V, most: int) -> None:
     """Add a value to a cache, which starts anew when it is full."""
     if len(kept) >= most:
         kept.clear()

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 from collections import deque
 from collections.abc import AsyncIterator
-from typing import Generic, TypeVar
 
 from nats.aio.msg import Msg
 from pydantic import ValidationError
@@ -15,12 +14,11 @@ from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import is_broker_reply
 from fedbus.bus.schemas.payload import Live
 
-M = TypeVar("M", bound=Live)
 CAPACITY = 4096
 """Messages that wait for a slow reader. Beyond that, the oldest is dropped, to bound memory."""
 
 
-class LiveReader(Generic[M]):
+class LiveReader[M: Live]:
     """An endless iterator over live messages of one class. Iterate over it within ``async with reader.subscribed()``.
 
     Attributes:

@@ -123,7 +123,7 @@ class PullConsumer:
         while (left := deadline - time.monotonic()) > 0:
             try:
                 await self.reader.request(n, expires_s=max(0.1, left))
-            except (ConsumerGone, nats.errors.Error):
+            except ConsumerGone, nats.errors.Error:
                 await self._restore(left)
                 continue
             taken = [await self._deliver(message) for message in await self.reader.take(n, timeout_s=left)]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import nats.errors
 
@@ -18,8 +18,6 @@ from fedbus.bus.schemas.subjects import DLQ_STREAM, EVENT_STREAM
 from fedbus.bus.stream.dead_letter_index import count_open
 from fedbus.bus.workers.backlogs import Backlog, backlog_in, list_consumers
 from fedbus.bus.workers.consumer import PullConsumer
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -77,7 +75,7 @@ async def _count_dead_letters(connection: BrokerConnection) -> int:
     return await count_open(connection, (await stream_state(connection, DLQ_STREAM, ">")).subjects)
 
 
-def _result(task: asyncio.Task[T]) -> T | None:
+def _result[T](task: asyncio.Task[T]) -> T | None:
     """Return the result of a finished task; ``None`` if it was cancelled or the broker did not reply."""
     if task.cancelled():
         return None

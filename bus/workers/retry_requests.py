@@ -251,6 +251,6 @@ def _dead_letter_sequence(message: Msg) -> int:
     """Return the DLQ sequence of the dead letter that a retry request names; 0 if it is missing or invalid."""
     try:
         sequence = int(json.loads(message.data)["letter"])
-    except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+    except ValueError, KeyError, TypeError, OverflowError, RecursionError:
         return 0
     return sequence if 0 <= sequence < 2**63 else 0

@@ -373,7 +373,8 @@ def _matlab_value(item: Any, collector: _Collector) -> Any:
             raise ValueError(f"the values of {item.name.lstrip('/')} are in other files")
         # "ir" has the row indices, "jc" the starts of the columns, and the attribute the number of rows. A matrix of
         # zeros has only "jc".
-        data, rows, starts = (_stored_here(item[part])[()] if part in item else [] for part in ("data", "ir", "jc"))
+        parts: list[Any] = [_stored_here(item[part])[()] if part in item else [] for part in ("data", "ir", "jc")]
+        data, rows, starts = parts
         return csc_array((data, rows, starts), shape=(int(item.attrs["MATLAB_sparse"]), len(starts) - 1))
     kind = np.asarray(item.attrs.get("MATLAB_class", ""), "S")
     if item.attrs.get("MATLAB_empty") or not isinstance(item, h5py.Dataset):

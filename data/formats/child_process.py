@@ -24,7 +24,7 @@ from contextvars import ContextVar
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 import psutil
 
@@ -32,7 +32,6 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process import systems
 from fedbus.data.wording import Progress, short, size_text
 
-T = TypeVar("T")
 MEMORY_BYTES = 1_000_000_000
 """Memory that reading any file may take, besides that of the libraries."""
 CPU_S = 5.0
@@ -84,7 +83,7 @@ def one_child() -> Iterator[_ReaderProcess]:
         yield child
 
 
-def read_in_child(
+def read_in_child[T](
     read: Callable[..., T], path: Path, *, growth: int, packages: Sequence[str] = (), progress: Progress | None = None
 ) -> T:
     """Return the result of `read(path)`, computed by a child process within limits of memory and time.
@@ -194,7 +193,7 @@ class _ReaderProcess:
                 pickle.dump(request, self._stream)
                 self._stream.flush()
             return pickle.load(self._stream)
-        except (EOFError, ConnectionError, pickle.UnpicklingError):
+        except EOFError, ConnectionError, pickle.UnpicklingError:
             return "ended", None
 
     def _watch(self, pid: int, stopped: threading.Event) -> None:

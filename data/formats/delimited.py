@@ -108,7 +108,7 @@ def _read_long_table(source: str, text: str, dialect: Dialect) -> Table | None:
             layout = replace(layout, doubts=(*layout.doubts, *doubts))
         table = tidy_table(source, columns, layout, commas=commas)
         return _with_decimal(table, first, decimal)
-    except (UnevenRowsError, QuestionError):
+    except UnevenRowsError, QuestionError:
         return None
 
 

@@ -56,7 +56,7 @@ def has_table(path: Path) -> bool:
         return False
     try:
         return detect_format(path) != "text" or verdict_on(path) == "table"
-    except (TableError, OSError):
+    except TableError, OSError:
         return False
 
 

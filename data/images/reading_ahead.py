@@ -8,13 +8,11 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import TypeVar
 
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.images.recognising import image_suffixes
 
-T = TypeVar("T")
 _MOST_THREADS = 4
 """Each thread holds a decoded photo, which can take 360 MB."""
 _PHOTOS_AHEAD = 32
@@ -24,7 +22,7 @@ _FEWEST_PIXELS = 128 * 128
 
 
 @contextmanager
-def reading_ahead(
+def reading_ahead[T](
     read: Callable[[ImageSource], T], sources: Iterable[ImageSource], target: ImageFormat
 ) -> Iterator[Iterator[T | None]]:
     """Yield the results of `read` in the order of the sources, or None for each source if threads would not help."""

@@ -198,10 +198,11 @@ def _column(name: str, values: Any) -> NDArray[Any]:
     if hasattr(values, "to_frame"):
         (values,) = table_of_frame(values.to_frame()).columns.values()
     if hasattr(values, "shape"):
-        values = np.asarray(dense(values))
+        array: NDArray[Any] = np.asarray(dense(values))
         # Truth values, numbers and dates need no conversion.
-        if values.dtype.kind in "biufM":
-            return np.atleast_1d(values)
+        if array.dtype.kind in "biufM":
+            return np.atleast_1d(array)
+        values = array
         if values.dtype.kind == "S":
             values = np.char.decode(values, "utf-8", "replace")
         values = values.tolist()

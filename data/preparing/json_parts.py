@@ -38,7 +38,7 @@ def read_json_parts(file: Path, options: SourceOptions, note: Note) -> dict[str,
             return {}
         text, encoding_note = decode(file.read_bytes(), options.encoding)
         content = json.loads(text) if _TRAINING_KEY.search(text) else None
-    except (OSError, ValueError, LookupError, RecursionError):
+    except OSError, ValueError, LookupError, RecursionError:
         return {}
     if not isinstance(content, dict):
         return {}

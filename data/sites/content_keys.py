@@ -65,7 +65,7 @@ def _bytes_of(image: ImageSource) -> bytes:
             return file.read_bytes()
         with file:
             return file.read()
-    except (ImageFileError, OSError):
+    except ImageFileError, OSError:
         # The site reports and skips such a file when it decodes the images.
         return b""
 

@@ -81,7 +81,7 @@ class SiteSource:
     def persons(self) -> Persons:
         """The persons of the examples of `data`, followed by those of `held_out`."""
         parts = [part for part in (self.data, self.held_out) if part is not None]
-        return find_persons([*map(_with_ids, parts, self.as_read)])
+        return find_persons([*map(_with_ids, parts, self.as_read, strict=False)])
 
     @property
     def ids(self) -> Ids:

@@ -377,8 +377,8 @@ def _padding(tally: _Tally, is_rare: NDArray[np.bool], min_count: int, held_out_
     if not tally.persons.recur:
         return min_count - rare
     usual_rows = math.ceil(tally.rows.sum() / tally.persons.total(len(tally.codes)))
-    lacking_rows = max(min_count * usual_rows - tally.rows[is_rare].sum(), min_count - rare)
-    return int(min(lacking_rows, tally.rows[~is_rare].max()))
+    lacking_rows = max(min_count * usual_rows - int(tally.rows[is_rare].sum()), min_count - rare)
+    return min(lacking_rows, int(tally.rows[~is_rare].max()))
 
 
 def _sums(

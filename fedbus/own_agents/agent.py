@@ -7,7 +7,7 @@ import contextlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import ClassVar, Generic
+from typing import ClassVar
 
 from fedbus.agents.runtime.process import run_process
 from fedbus.bus.client import Bus
@@ -20,13 +20,13 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import NAME_PATTERN
 from fedbus.bus.workers.worker import Handler
-from fedbus.own_agents.calls import AgentFunction, Argument
+from fedbus.own_agents.calls import AgentFunction
 
 MAX_NAME = 40
 """Characters in the name of an agent. It becomes part of other names, which may have 64."""
 
 
-class OwnAgent(ABC, Generic[Argument]):
+class OwnAgent[Argument](ABC):
     """An agent around a function that takes an ``Argument``."""
 
     _ROLE: ClassVar[str]
@@ -62,7 +62,7 @@ class OwnAgent(ABC, Generic[Argument]):
         """Open a handler that tries each event once."""
 
 
-async def feed_recording(agent: OwnAgent[Argument], recording: RecordingContent) -> list[Stored]:
+async def feed_recording[Argument](agent: OwnAgent[Argument], recording: RecordingContent) -> list[Stored]:
     """Give an agent the recorded events one by one, without those that it replaces. Return what it has published."""
     now = recording.events[0].time
     log = EventLog(lambda: now)

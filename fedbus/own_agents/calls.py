@@ -8,15 +8,13 @@ import logging
 import sys
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Generic, TypeVar
 
 from fedbus.own_agents.errors import AgentFunctionError
 
-Argument = TypeVar("Argument")
 log = logging.getLogger(__name__)
 
 
-class AgentFunction(Generic[Argument]):
+class AgentFunction[Argument]:
     """A plain or asynchronous function of a user. It is called once at a time, so it needs no locks."""
 
     def __init__(self, agent: str, function: Callable[[Argument], object]) -> None:

@@ -52,7 +52,8 @@ class PreparedRows:
 
 
 def _is_at(values: NDArray[Any], fill: float) -> NDArray[np.bool]:
-    return np.less(np.abs(values - np.float32(fill)), IMPUTED_TOLERANCE)
+    distances: NDArray[np.floating] = np.abs(values - np.float32(fill))
+    return distances < IMPUTED_TOLERANCE
 
 
 def _recognisable(imputed_at: dict[int, float], table: TableSchema) -> dict[int, float]:

@@ -80,7 +80,7 @@ class PreviewPath:
         if digest not in self._by_manifest:
             try:
                 manifest = ArtifactManifest.model_validate_json(await self._driver.bus.objects.get(started.artifacts))
-            except (FedbusError, ValueError):
+            except FedbusError, ValueError:
                 # The page then names no size. It gets the reason when it loads the model.
                 return JSONResponse(None)
             self._by_manifest[digest] = preview_of(manifest, self._driver.settings.static_dir)

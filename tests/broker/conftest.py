@@ -41,7 +41,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory with a throw-away authority and a certificate for 127.0.0.1 that it signed."""
     place = tmp_path_factory.mktemp("tls")
     ec = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "1"]
-    # Python 3.13 holds authorities to RFC 5280.
+    # Python holds authorities to RFC 5280.
     signs = ["-addext", "keyUsage=critical,keyCertSign"]
     (place / "san").write_text("subjectAltName=IP:127.0.0.1\nauthorityKeyIdentifier=keyid")
     for command in (

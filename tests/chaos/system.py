@@ -9,7 +9,6 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeVar
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -28,7 +27,6 @@ from tests.conftest import wait_for
 from tests.support.run_options import config_of_options
 from tests.support.small_data import sources
 
-P = TypeVar("P", bound=Payload)
 RUN = "chaos"
 RUN_S = 150.0
 LEASE_S, HEARTBEAT_S = 2.0, 1.0
@@ -69,7 +67,7 @@ class Chaos:
     bus: Bus
     run: str = RUN
 
-    async def until(self, kind: type[P], *, count: int = 1) -> P:
+    async def until[P: Payload](self, kind: type[P], *, count: int = 1) -> P:
         """Wait for the ``count``-th event of this type in the run and return it."""
         seen = 0
         async with asyncio.timeout(RUN_S), self.bus.follow(events_of(self.run)) as items:
@@ -196,7 +194,7 @@ async def run_to_the_end(chaos: Chaos, config: RunConfig, disturb: Disturbance |
     )
 
 
-async def events_so_far(chaos: Chaos, kind: type[P]) -> list[P]:
+async def events_so_far[P: Payload](chaos: Chaos, kind: type[P]) -> list[P]:
     """Return all events of one type that the run has so far."""
     async with chaos.bus.follow(events_of(chaos.run), live=False) as items:
         events = [item.event.data async for item in items if isinstance(item, Stored)]

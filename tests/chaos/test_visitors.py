@@ -53,7 +53,7 @@ class Crowd:
             tabs = [Visitor(self.url, self.token, f"v{number}") for _ in range(chance.choice([1, 1, 1, 2]))]
             for _ in range(chance.randint(1, 2)):
                 habits = chance.choices(["stays", "leaves with a place", "leaves unanswered"], [6, 1, 1], k=len(tabs))
-                await asyncio.gather(*map(self.visit, tabs, habits, [True, False]))
+                await asyncio.gather(*map(self.visit, tabs, habits, [True, False], strict=False))
             self.have_left.add(number)
 
     async def visit(self, visitor: Visitor, habit: str, is_first_tab: bool) -> None:

@@ -9,7 +9,6 @@ import json
 import re
 from collections import Counter
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 import onnx
@@ -28,7 +27,6 @@ from tests.commands.conftest import Shell
 from tests.conftest import wait_for
 from tests.support.imagenet_names import imagenet_like_names
 
-T = TypeVar("T")
 SIDE, FEATURES = 16, 32
 KNOWN = {"red": 162, "lime": 281, "blue": 985}
 """The class that the labeller gives to photos of each colour."""
@@ -113,7 +111,7 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert demo.process.returncode == 0, demo.said
     recording = fedbus.load_recording(out / RECORDING)
 
-    def events(of: type[T]) -> list[T]:
+    def events[T](of: type[T]) -> list[T]:
         return [event.data for event in recording.events() if isinstance(event.data, of)]
 
     # The frozen layers that the tab loads are int8, and only the head is trained.

@@ -18,20 +18,7 @@ from tests.commands.conftest import ROOT, Shell
 INSTALL = "install -q -y --no-install-recommends --no-upgrade --no-remove"
 """What apt-get is asked for, so that it changes no other package of the machine."""
 TOOLS = ("sh", "dirname", "sed", "printf", "cat", "chmod", "ln", "mktemp", "rm", "date", "grep")
-NODES = {
-    "18.20.8": False,
-    "20.0.0": False,
-    "20.18.3": False,
-    "20.19.0": True,
-    "20.20.2": True,
-    "21.7.3": False,
-    "22.0.0": False,
-    "22.11.0": False,
-    "22.12.0": True,
-    "23.0.0": True,
-    "24.19.0": True,
-    "100.1.0": True,
-}
+NODES = {"20.20.2": False, "25.9.0": False, "26.0.0": True, "100.1.0": True}
 """Whether the page can be built with a version of Node."""
 
 
@@ -45,6 +32,7 @@ class Machine:
         self.script = folder / "checkout" / ".ci" / "needs.sh"
         for script in ("needs.sh", "step.sh"):
             shutil.copy(ROOT / ".ci" / script, self.script.parent)
+        shutil.copy(ROOT / ".python-version", folder / "checkout")
         for name in TOOLS:
             found = shutil.which(name)
             assert found is not None
@@ -56,12 +44,12 @@ class Machine:
         path.chmod(0o755)
 
     def has(self, *names: str) -> Machine:
-        """Add programs: ``python``, ``node`` or a version of it such as ``node22.11.0``, ``chromium``, ``apt-get``."""
+        """Add programs: ``python``, ``node`` or a version of it such as ``node25.9.0``, ``chromium``, ``apt-get``."""
         for name in names:
             if name == "python":
-                (self.bin / "python3.11").symlink_to(sys.executable)
+                (self.bin / "python3.14").symlink_to(sys.executable)
             elif name.startswith("node"):
-                self.program("node", f"echo v{name.removeprefix('node') or '22.12.0'}")
+                self.program("node", f"echo v{name.removeprefix('node') or '26.1.0'}")
                 self.program("npm")
             elif name == "apt-get":
                 # What it installs is there afterwards.
@@ -139,12 +127,6 @@ def test_the_tests_end_at_once_without_a_browser(machine: Machine) -> None:
     assert "make check" in said
 
 
-def test_one_line_names_all_that_only_root_can_install(machine: Machine) -> None:
-    (said,) = machine.has("apt-get").needs("test", uid=1000, code=1).splitlines()
-    assert "sudo apt-get install python3 python3-venv chromium" in said
-    assert machine.installed == ""
-
-
 def test_native_clients_need_no_browser(machine: Machine) -> None:
     machine.has("python", "node")
     assert machine.needs("demo", "--users 3 --clients native:2", uid=1000) == ""
@@ -158,12 +140,10 @@ def test_only_a_node_that_can_build_the_page_counts(version: str, builds: bool, 
     assert can_build_page(f"v{version}") == builds
 
 
-def test_the_page_asks_for_the_node_that_its_build_tool_asks_for() -> None:
-    packages = json.loads((ROOT / "browser_client" / "package-lock.json").read_text())["packages"]
+def test_the_page_asks_for_the_same_node() -> None:
     asked = json.loads((ROOT / "browser_client" / "package.json").read_text())["engines"]["node"]
-    assert asked == packages["node_modules/vite"]["engines"]["node"] == packages[""]["engines"]["node"]
     # The versions that NODES expects. Another range needs other checks in .ci/needs.sh and fedbus doctor.
-    assert asked == "^20.19.0 || >=22.12.0"
+    assert asked == ">=26"
 
 
 def test_when_apt_get_fails_the_demo_goes_on_and_the_tests_do_not(machine: Machine) -> None:
@@ -173,22 +153,34 @@ def test_when_apt_get_fails_the_demo_goes_on_and_the_tests_do_not(machine: Machi
 
 
 def test_the_first_python_that_fits_is_taken(machine: Machine) -> None:
-    machine.program("python3.11", "exit 1")
-    (machine.bin / "python3.13").symlink_to(sys.executable)
+    machine.program("python3.14", "exit 1")
+    (machine.bin / "python3").symlink_to(sys.executable)
     (machine.bin / "other").symlink_to(sys.executable)
-    assert machine.needs("python") == "python3.13\n"
+    assert machine.needs("python") == "python3\n"
     assert machine.needs("python", PYTHON="other") == "other\n"
 
 
 def test_a_python_that_does_not_fit_is_refused_where_it_was_asked_for(machine: Machine) -> None:
     machine.has("python", "node", "chromium", "apt-get").program("python2", "exit 1")
-    assert "fedbus needs Python 3.11 to 3.14" in machine.needs("python", PYTHON="python2", code=1)
+    assert "fedbus needs Python 3.14" in machine.needs("python", PYTHON="python2", code=1)
     assert "which PYTHON=python2 is not" in machine.needs("test", PYTHON="python2", code=1)
 
 
-def test_root_on_debian_gets_the_python_that_debian_has(machine: Machine) -> None:
-    machine.has("node", "chromium", "apt-get").needs("demo")
-    assert machine.installed.splitlines() == ["update -q", f"{INSTALL} python3 python3-venv"]
+@pytest.mark.parametrize("installer", ["micromamba", "python3"])
+def test_a_missing_python_is_installed_into_the_checkout(installer: str, machine: Machine) -> None:
+    own = machine.script.parents[1] / "build/python"
+    makes_python = f"PATH=/bin; mkdir -p {own}/new/bin; ln -s {sys.executable} {own}/new/bin/python3"
+    if installer == "micromamba":
+        machine.program(installer, makes_python)
+    else:
+        # This Python does not fit, but its pip can install uv.
+        machine.program("uv-to-be", makes_python)
+        installs_uv = f"PATH=/bin; mkdir -p {own}/uv/bin; cp {machine.bin}/uv-to-be {own}/uv/bin/uv"
+        machine.program(installer, f'[ "$2" = pip ] || exit 1; {installs_uv}')
+    assert "goes into build/python" in machine.has("node", "chromium").needs("demo", uid=1000)
+    assert "pass PYTHON=" in machine.needs("python", FEDBUS_INSTALL="no", code=1)
+    assert machine.needs("python", uid=1000).endswith("\nbuild/python/new/bin/python3\n")
+    assert machine.needs("python") == "build/python/new/bin/python3\n"
 
 
 @pytest.mark.large

@@ -35,7 +35,7 @@ async def test_a_second_process_is_refused_at_every_gateway_until_the_first_is_s
         return bool(re.search(r"brief +expired.*\n.*lyon +connected", await shell.run("site", "list")))
 
     await wait_for(is_listed, within_s=60)
-    twins = await asyncio.gather(*map(twin, urls, ("here", "there")))
+    twins = await asyncio.gather(*map(twin, urls, ("here", "there"), strict=True))
     async with federation.http(federation.tokens["lyon"]) as http:
         assert (await http.post("/site/summary", json={})).status_code == 403
     for each in twins:

@@ -67,7 +67,7 @@ def _bytes(data: bytes, rng: random.Random, others: list[bytes]) -> bytes:
             pool: tuple[float, ...] = _FLOATS if kind[1] in "fd" else _NUMBERS
             try:
                 number = struct.pack(kind, rng.choice(pool))
-            except (struct.error, OverflowError):
+            except struct.error, OverflowError:
                 number = b"\xff" * struct.calcsize(kind)
             return data[:at] + number + data[at + len(number) :]
         case 5:
@@ -81,7 +81,7 @@ def _bytes(data: bytes, rng: random.Random, others: list[bytes]) -> bytes:
 def _json(data: bytes, rng: random.Random, others: list[bytes]) -> bytes:
     try:
         value = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _bytes(data, rng, others)
     entries = _entries(value)
     if not entries:
@@ -139,7 +139,7 @@ def _lines(data: bytes, rng: random.Random, others: list[bytes]) -> bytes:
 def _gzip(data: bytes, rng: random.Random, others: list[bytes]) -> bytes:
     try:
         plain = gzip.decompress(data)
-    except (OSError, EOFError, zlib.error):
+    except OSError, EOFError, zlib.error:
         return _bytes(data, rng, others)
     return gzip.compress(rng.choice(_mutations(plain))(plain, rng, others), 1)
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from release.building import Release
-from release.checks import OLDEST_PYTHON, check_readme, releasable_commit
+from release.checks import check_readme, releasable_commit
 from release.next_steps import next_steps
 from release.programs import ReleaseError
 from release.project import ROOT, read_project
@@ -52,7 +52,6 @@ def zipped_text(archive: Path, ending: str) -> str:
 
 @needs_checkout
 @pytest.mark.large
-@pytest.mark.skipif(sys.version_info < OLDEST_PYTHON, reason="the manual's site needs a later Python")
 @pytest.mark.timeout(900)
 def test_a_release_passes_its_checks_and_has_the_address_everywhere(tmp_path: Path) -> None:
     """This test downloads the dependencies from PyPI."""

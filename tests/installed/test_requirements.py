@@ -20,7 +20,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 EXTRAS = [line for lines in PROJECT["optional-dependencies"].values() for line in lines]
 REQUIREMENTS = [Requirement(line) for line in (*PROJECT["dependencies"], *EXTRAS)]
 RESEARCH = """
-numpy==2.2.6 pandas==2.2.3 torch==2.14.1 onnxruntime==1.32.0
+numpy==2.3.5 pandas==2.3.3 torch==2.14.1 onnxruntime==1.32.0
 cryptography==50.0.0 httpx==0.28.1 protobuf==6.33.0 rich==14.0.0 starlette==1.3.1 typer==0.20.0 uvicorn==0.49.0
 """
 """An environment with flwr 1.42, whose narrow ranges decide the second line."""

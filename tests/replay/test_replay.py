@@ -13,7 +13,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from typer.testing import CliRunner
@@ -40,14 +40,12 @@ from fedbus.tools.cli.main import app
 from tests.conftest import SMALL_RUN
 from tests.support.verified import problems_of
 
-P = TypeVar("P", bound=Payload)
-
 
 def published(recording: RecordingContent) -> list[ModelPublished]:
     return events_of(recording, ModelPublished)
 
 
-def events_of(recording: RecordingContent, kind: type[P]) -> list[P]:
+def events_of[P: Payload](recording: RecordingContent, kind: type[P]) -> list[P]:
     return [stored.event.data for stored in recording.events if isinstance(stored.event.data, kind)]
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
-from typing import TypeVar
 
 import numpy as np
 
@@ -30,8 +29,6 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject
 from tests.support.builders import ANY_REF, BASE, PARAMETERS, RUN, Stream, config, labelled, publish, ref_of, submitted
 from tests.support.builders import run_started as started_with
-
-P = TypeVar("P", bound=Payload)
 
 
 class World:
@@ -76,7 +73,7 @@ class World:
             submitted(task.user, delta, round=task.round, examples=weight, base=plan.base_model, objects=self.objects)
         )
 
-    def all(self, kind: type[P]) -> list[P]:
+    def all[P: Payload](self, kind: type[P]) -> list[P]:
         """Return the events of one type."""
         return [stored.event.data for stored in self.stream.events if isinstance(stored.event.data, kind)]
 

@@ -45,7 +45,7 @@ def call_of(function: Any) -> Call | None:
     """Return what a call takes, or None if there is no signature."""
     try:
         parameters = inspect.signature(function).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     by_position = [one for one in parameters if one.kind in _POSITIONAL]
     by_name = [one for one in parameters if one.kind in _NAMED]

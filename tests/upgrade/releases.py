@@ -96,7 +96,6 @@ def unpack(commit: str, folder: Path, *paths: str) -> None:
     )
     wanted = set(paths) & set(tree.stdout.split())
     packed = subprocess.run(["git", "archive", commit, *sorted(wanted)], cwd=ROOT, check=True, capture_output=True)
-    # tarfile of Debian 12's Python 3.11.2 has no filters, and later versions warn without one.
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", str(folder)], input=packed.stdout, check=True)
 

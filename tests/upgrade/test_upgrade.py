@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import signal
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -90,37 +89,6 @@ async def test_pip_upgrades_a_released_version(
     await go_on(user, left, server)
     await user.run("record", "open", "-o", "open.jsonl.gz")
     assert "identical to the recorded one" in await user.run("replay", "open.jsonl.gz")
-    if any(user.version.python.parents[1].glob("lib/*/site-packages/onnxruntime_training_cpu-*")):
-        await user.shell.close()
-        # A fork server would keep the onnxruntime that it has imported.
-        user.version = version
-        await return_to_the_training_build(user)
-
-
-async def return_to_the_training_build(user: User) -> None:
-    """Type the commands that fedbus advises after pip has put onnxruntime over the training build."""
-
-    async def follow(*words: str) -> None:
-        failed = await user.start(*words)
-        assert await failed.ended(within_s=120) == 1, failed.said
-        advice = re.search(r"\S+ -m pip uninstall .* install onnxruntime[\w=.-]*", failed.said)
-        assert advice, failed.said
-        typed = await user.shell.start_program("sh", "-ec", f"unset SSL_CERT_FILE; {advice[0]}", PYTHONPATH="")
-        assert await typed.ended(within_s=600) == 0, typed.said
-
-    await follow("doctor")
-    doctor = await user.start("doctor")
-    await doctor.ended(within_s=120)
-    assert re.search(r"^ok +onnxruntime .*\nok +native engine", doctor.said, re.MULTILINE), doctor.said
-    up = await user.up()
-    await follow("client", "--native", "1", "--engine", "ort-training")
-    await up.stop()
-
-    await user.up()
-    await user.start("client", "--native", "1", "--engine", "ort-training")
-    user.version = TODAY
-    await user.run("run", "start", "--name", "training", "--users", "2", "--images", "2", "--rounds", "1", "--go")
-    await user.completes("training")
 
 
 @dataclass(frozen=True)

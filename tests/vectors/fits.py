@@ -51,7 +51,7 @@ def _result(ratio: str) -> FitResult:
         ratio=ratio,
         predicts="",
         description=RowsDescription(rows=0, incomplete=0, lines=()),
-        effects=tuple(map(_effect, NAMES, ERRORS)),
+        effects=tuple(map(_effect, NAMES, ERRORS, strict=True)),
         notes=("Warning: Rows, repeated.", "A note.", "The sites' rules may differ.") if ratio else (),
     )
 

@@ -106,7 +106,7 @@ def _install(folder: Path, extras: str) -> None:
     wheel.write_bytes(packed.content)
     _run(*WINE, INSTALLED / "python" / "python.exe", "-m", "venv", "--without-pip", on_windows(folder))
     uv = (sys.executable, "-m", "uv", "pip", "install", "--python", sys.executable, "-c", ROOT / "constraints.txt")
-    for_windows = ("--python-platform", "windows", "--python-version", "3.12", "--only-binary", ":all:")
+    for_windows = ("--python-platform", "windows", "--only-binary", ":all:")
     _run(*uv, *for_windows, "--target", folder / "Lib" / "site-packages", f"{wheel}{extras}")
     # Only an installer that runs on Windows writes fedbus.exe.
     own_pip = (folder / "Scripts" / "python.exe", "-B", on_windows(Path(pip.__file__).with_name("__pip-runner__.py")))

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -31,8 +30,6 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SHORT_TEXT, Frozen
-
-T = TypeVar("T")
 
 _SHORT_TEXT = 4_096
 """Messages of up to this many characters are parsed quickly, whatever they contain. Longer ones are checked first."""
@@ -105,7 +102,7 @@ def _joined(texts: list[str]) -> str:
     return texts[0] if len(texts) == 1 else f"[{','.join(texts)}]"
 
 
-def _parse(adapter: TypeAdapter[T], text: str | bytes) -> T:
+def _parse[T](adapter: TypeAdapter[T], text: str | bytes) -> T:
     if isinstance(text, str) and len(text.encode(errors="surrogatepass")) > MAX_TEXT_BYTES:
         raise ProtocolError("too_large", f"a text message may have at most {MAX_TEXT_BYTES} bytes")
     try:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from fedbus.agents.core.client_protocol.grants import OPEN, AccessRefusedError, Bearer, Grant
 from fedbus.agents.core.rounds.run_protection import protection_of
@@ -17,7 +17,6 @@ from fedbus.bus.schemas.buckets import UPDATES
 from fedbus.bus.schemas.payload import BusMessage
 from fedbus.bus.schemas.values import Ref
 
-M = TypeVar("M", bound=BusMessage)
 Kind = Literal[
     "list",
     "outline",
@@ -172,7 +171,7 @@ def gets(grant: Grant, kind: Kind, scope: RunScope | None, user: str | None = No
     return allows(grant, kind) and knows(grant, scope) and not is_of_other_site
 
 
-def shown(grant: Grant, message: M, scope: RunScope | None) -> M | None:
+def shown[M: BusMessage](grant: Grant, message: M, scope: RunScope | None) -> M | None:
     """Return an event or live message as a token gets it, or None if it does not."""
     kind = EVENT_KINDS.get(type(message), "administration")
     if not gets(grant, kind, scope, getattr(message, "user", None)):
@@ -188,7 +187,7 @@ def shown(grant: Grant, message: M, scope: RunScope | None) -> M | None:
     return message.model_copy(update={"reason": ""}) if has_reason else message
 
 
-def _without_fingerprints(message: M) -> M:
+def _without_fingerprints[M: BusMessage](message: M) -> M:
     """Return an event without the digests, norms and losses with which anybody could confirm a guessed example."""
     changes: dict[str, object] = {}
     if isinstance(message, events.UpdateSubmitted):

@@ -27,7 +27,7 @@ def with_answers(labels: UserLabels, *, least: float | None) -> UserLabels:
         is_rejected = label is None and answer.guess is not None and not is_useful
         return answer.model_copy(update={"is_rejected": True}) if is_rejected else answer
 
-    return replace(labels, answers=tuple(map(judged, answers, labels.labels)))
+    return replace(labels, answers=tuple(map(judged, answers, labels.labels, strict=True)))
 
 
 def true_labels_of(photos: UserPhotos) -> dict[int, int]:

@@ -45,7 +45,7 @@ def covering(similarity: Similarity, needs: Floats, seen: Indices) -> list[int]:
     gains = np.maximum(closeness - covered, 0) @ needs
     is_open = ~np.isin(similarity.landmarks, seen)
     chosen = []
-    for _ in range(min(CHOSEN, is_open.sum())):
+    for _ in range(min(CHOSEN, int(is_open.sum()))):
         best = np.where(is_open, gains, -1).argmax()
         chosen.append(int(similarity.landmarks[best]))
         is_open[best] = False

@@ -41,7 +41,7 @@ class RecordedLabels:
         self._by_user: dict[str, list[RawLabel]] = {}
         try:
             data = json.loads(content)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise LabelsFileError(f"{file} is not JSON") from None
         try:
             # Only a ``LabelFile``, which ``fedbus data labels run`` writes, has an object under the key "matched".

@@ -192,5 +192,5 @@ class Lesson:
 
 
 def _shares(rows: Floats) -> Floats:
-    shares: Floats = rows / np.maximum(rows.sum(axis=1, keepdims=True), _TINY)
+    shares: Floats = rows / rows.sum(axis=1, keepdims=True).clip(min=_TINY)
     return shares

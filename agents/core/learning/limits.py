@@ -11,7 +11,6 @@ from __future__ import annotations
 import math
 import statistics
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,7 +29,6 @@ OUTLIER_NORM = 100.0
 """The multiple of a round's usual L2 norm above which an update is left out.
 
 The usual norm counts as at least 1, so an update with a norm up to this number always stays."""
-Key = TypeVar("Key", int, str)
 
 
 class NonFiniteUpdateError(FedbusError):
@@ -112,7 +110,7 @@ def median_limit(norms: Iterable[float], multiple: float) -> float | None:
     return multiple * positive[len(positive) // 2] if positive else None
 
 
-def outliers_among(updates: Mapping[Key, tuple[float, int]]) -> tuple[Key, ...]:
+def outliers_among[Key: (int, str)](updates: Mapping[Key, tuple[float, int]]) -> tuple[Key, ...]:
     """Return the sorted keys of the updates that are absurdly larger than the others of their round.
 
     The usual norm is the median, but at least 1. Otherwise a normal update would be an outlier in a round in which most

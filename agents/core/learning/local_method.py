@@ -168,7 +168,7 @@ class LocalMethod:
             return self._own_control
         # The distance travelled, divided by steps times learning rate, is the mean corrected gradient of the task.
         duration = np.float32(steps * self._spec.learning_rate)
-        control = (self._own_control - self._control) + (self.start - end) / duration
+        control: NDArray[np.float32] = (self._own_control - self._control) + (self.start - end) / duration
         # The running statistics at the end have no gradient to correct.
         control[len(control) - self._spec.statistics :] = 0
         return control

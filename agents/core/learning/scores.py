@@ -197,7 +197,7 @@ class ModelScores:
             return score.model_copy(update={"of_class": measures.of(criterion.measure, index)})
 
         if halves and self.measures_of_halves:
-            selection, report = map(completed, (halves.selection, halves.report), self.measures_of_halves)
+            selection, report = map(completed, (halves.selection, halves.report), self.measures_of_halves, strict=True)
             halves = Halves(selection=selection, report=report)
         return completed(self.score, self.by_class.measures), halves
 
@@ -231,7 +231,7 @@ def _scores(
         measures = measures_of(counts, auc_of_half)
         return _classifier_score(counts, measures, _mean_loss(example_losses[half])), measures
 
-    (selection, selection_measures), (report, report_measures) = map(score_half, halves, auc_of_parts)
+    (selection, selection_measures), (report, report_measures) = map(score_half, halves, auc_of_parts, strict=True)
     whole = replace(
         whole,
         halves=Halves(selection=selection, report=report),

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import groupby, islice
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,7 +30,6 @@ from fedbus.agents.core.schemas.results import MAX_LOSSES, UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 
-T = TypeVar("T")
 MAX_JOINED = 20
 """Most uncounted steps (see ``StepBatch``) that are joined. Their gradients add up, so many would overshoot."""
 _PREDICTED_VALUES = 1 << 22
@@ -236,7 +235,7 @@ def encode_upload(result: TaskResult, encoding: str) -> bytes:
     return update if result.state is None else update + encode_state(result.state)
 
 
-def _reporting(steps: Iterable[T], report: Callable[[], None]) -> Iterator[T]:
+def _reporting[T](steps: Iterable[T], report: Callable[[], None]) -> Iterator[T]:
     """Yield the steps, and call ``report`` after each, so that a task can be aborted."""
     for step in steps:
         yield step
@@ -284,7 +283,7 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
         ]
     labels = np.concatenate([no_predictions, *_predictions(task_type, engine, features)])
     ends = np.cumsum([own_features.count for own_features in features])
-    by_user = map(_with_skipped, tasks, np.split(labels, ends[:-1]))
+    by_user = map(_with_skipped, tasks, np.split(labels, ends[:-1]), strict=True)
     return [
         Predicted(
             own_features,
@@ -382,7 +381,7 @@ def _predictions(task_type: TaskType, engine: Predictor, users: Sequence[UserFea
         yield task_type.predictions(engine.predict(np.concatenate(parts) if len(parts) > 1 else parts[0]))
 
 
-def spread(values: Sequence[T], most: int) -> list[T]:
+def spread[T](values: Sequence[T], most: int) -> list[T]:
     """Return all values. If there are more than ``most``, return that many at even intervals, with both ends."""
     if len(values) <= most:
         return list(values)

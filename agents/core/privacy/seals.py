@@ -80,5 +80,5 @@ def open_seal(text: str, key: X25519PrivateKey, context: SealContext) -> bytes |
     """Return the seed in a seal, or None if the seal is damaged or was made for another key or context."""
     try:
         return _SUITE.decrypt(from_text(text), key, context.info)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         return None

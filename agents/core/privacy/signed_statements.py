@@ -32,5 +32,5 @@ def verified(signed: SignedStatement) -> Statement:
         return Statement.model_validate_json(signed.statement)
     except ValidationError as error:
         raise StatementError(f"a helper's statement is malformed: {describe_error(error)}") from None
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         raise StatementError("the signature of a helper's statement is wrong") from None

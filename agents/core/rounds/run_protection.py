@@ -6,7 +6,6 @@ The client's counterpart is in ``fedbus.agents.core.privacy.client_uploads``.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.privacy_budget import AnonymousBudget, Budget, OneTaskBudget, PrivacyBudget, UsersOfRound
@@ -21,8 +20,6 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import UpdateMetrics, blank_metrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
-
-T = TypeVar("T")
 
 
 class NoSingleUpdatesError(FedbusError):
@@ -85,7 +82,7 @@ class Protection:
             return None
         return None if data is None else check_values(data, expected)
 
-    def public(self, measured: T) -> T | None:
+    def public[T](self, measured: T) -> T | None:
         """Return a measurement that depends on one user's examples, such as a duration, or None if it is secret."""
         return measured
 

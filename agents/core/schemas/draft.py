@@ -18,20 +18,19 @@ from __future__ import annotations
 import functools
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
 
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import Settings, flat, tables_merged
 
-T = TypeVar("T")
 _ABSENT = object()
 """Marks a setting that a draft lacks. None cannot, because users write None to reset a setting of an earlier run."""
 
 
 @dataclass(frozen=True)
-class SettingField(Generic[T]):
+class SettingField[T]:
     """Names a setting, or a table of settings, whose values have the type ``T``.
 
     Attributes:
@@ -79,7 +78,7 @@ class Draft:
         """Return whether the setting has a value that is not None, false, zero or empty."""
         return bool(self.written(field))
 
-    def get(self, field: SettingField[T]) -> T | None:
+    def get[T](self, field: SettingField[T]) -> T | None:
         """Return a single setting, or None if it is absent or cannot have the field's type. Limits are not checked."""
         value = self.written(field)
         if value is None:
@@ -133,7 +132,7 @@ class Draft:
             del table[name]
         return Draft(tables)
 
-    def moved(self, source: SettingField[T], target: SettingField[T]) -> Draft:
+    def moved[T](self, source: SettingField[T], target: SettingField[T]) -> Draft:
         """Return the draft in which the value of one setting has become that of another."""
         return self.without(source).changed(_draft_with(target, self.written(source)))
 

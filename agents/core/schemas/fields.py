@@ -12,16 +12,13 @@ A new setting needs a line here only if a step of the preparation depends on it.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from fedbus.agents.core.schemas.corrections import Corrections
 from fedbus.agents.core.schemas.draft import SettingField
 from fedbus.agents.core.schemas.fits import RunFit
 from fedbus.agents.core.schemas.run_config import LabelSource, NormAction, Select
 from fedbus.agents.core.schemas.setting_list import RunWithSources
-
-T = TypeVar("T")
-Table = TypeVar("Table")
 
 
 class _PathRecorder:
@@ -40,12 +37,12 @@ def _path(select: Callable[[Any], object], *tables: str) -> str:
     return ".".join(recorder.recorded_names)
 
 
-def field(select: Callable[[RunWithSources], T | None]) -> SettingField[T]:
+def field[T](select: Callable[[RunWithSources], T | None]) -> SettingField[T]:
     """Return the setting that a function reads from a run."""
     return SettingField(_path(select))
 
 
-def field_in(table: SettingField[Table], select: Callable[[Table], T | None]) -> SettingField[T]:
+def field_in[Table, T](table: SettingField[Table], select: Callable[[Table], T | None]) -> SettingField[T]:
     """Return a setting of an optional table. mypy would reject its path in ``field``, because the table can be None."""
     return SettingField(_path(select, table.path))
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from fedbus.agents.core.extensions import extension_modules, modules_in, named_classes
 
@@ -75,9 +75,6 @@ class LearningTraits:
     example_noun = "examples"
 
 
-Traits = TypeVar("Traits", PopulationTraits, LearningTraits)
-
-
 @functools.cache
 def populations() -> Mapping[str, PopulationTraits]:
     """Return every population by its name."""
@@ -101,6 +98,6 @@ def has_class_sums(strategy: str | None) -> bool:
     return learning is not None and learning.sends_class_sums
 
 
-def _find(base: type[Traits]) -> dict[str, Traits]:
+def _find[Traits: (PopulationTraits, LearningTraits)](base: type[Traits]) -> dict[str, Traits]:
     modules = [*modules_in("fedbus.agents.core.kinds"), *extension_modules("run_kinds")]
     return {name: kind() for name, kind in named_classes(base, modules).items()}

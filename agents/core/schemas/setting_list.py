@@ -175,7 +175,7 @@ def _setting_of(schema: type[BaseModel], field_name: str, table: Setting | None)
     default_group = table.group if table else GROUPS[0]
     words = option.removeprefix("--") or name
     default_label = words.replace("-", " ").replace("_", " ").capitalize()
-    completed = {
+    completed: dict[str, Any] = {
         "name": name,
         "group": declared.group or default_group,
         "option": option,

@@ -38,12 +38,11 @@ def median_of_sorted(values: NDArray[np.float32]) -> Vector:
     median of zero is always +0.0, so that the order of the updates changes no bit.
     """
     middle = len(values) // 2
-    median: Vector
     if len(values) % 2:
-        median = values[middle].copy()
+        median: Vector = values[middle].copy()
     else:
         low, high = values[middle - 1 : middle + 1].astype(np.float64)
-        median = ((low + high) / 2).astype(np.float32)
+        median = np.asarray((low + high) / 2, np.float32)
     # Turns -0.0 into +0.0.
     median += np.float32(0)
     return median

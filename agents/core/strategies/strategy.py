@@ -12,7 +12,7 @@ import errno
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Generic, Protocol, TypeGuard, TypeVar, runtime_checkable
+from typing import Any, ClassVar, Protocol, TypeGuard, runtime_checkable
 
 import numpy as np
 from numpy.typing import NDArray
@@ -69,7 +69,7 @@ def attributed_to_strategy(name: str, what: str) -> Iterator[None]:
     """
     try:
         yield
-    except (FedbusError, KeyboardInterrupt):
+    except FedbusError, KeyboardInterrupt:
         raise
     except BaseException as error:
         if isinstance(error, OSError) and error.errno in _MACHINE_ERRORS:
@@ -173,14 +173,8 @@ class WorkAccumulator(Accumulator, Protocol):
 
 
 def needs_work(accumulator: Accumulator) -> TypeGuard[WorkAccumulator]:
-    """Return whether an accumulator has to know how each update was trained.
-
-    ``isinstance`` gives the same result, but reads ``weight`` before Python 3.12, which can sum over all updates.
-    """
+    """Return whether an accumulator has to know how each update was trained."""
     return hasattr(accumulator, "add_trained")
-
-
-G = TypeVar("G", bound=Accumulator)
 
 
 @dataclass(frozen=True)
@@ -215,7 +209,7 @@ class Step:
         return (slice(start, min(start + width, len(self.parent))) for start in range(0, len(self.parent), width))
 
 
-class Strategy(Frozen, Generic[G]):
+class Strategy[G: Accumulator](Frozen):
     """The server's rule for computing the next model from the accepted updates of a round.
 
     A subclass implements ``new_accumulator`` and ``step``. The type parameter is the class of its accumulator, such as

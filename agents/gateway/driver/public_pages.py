@@ -60,5 +60,5 @@ class PublicPages:
     async def _judge(self, started: RunStarted) -> None:
         try:
             self._missing[started.run] = await missing_defence(self._bus, started)
-        except (FedbusError, TimeoutError, ValueError):
+        except FedbusError, TimeoutError, ValueError:
             raise AccessRefusedError("away", f"the test set of {started.run} cannot be read now") from None

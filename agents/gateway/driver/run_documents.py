@@ -71,7 +71,7 @@ class RunDocuments:
         """Return the list of a run's files; None if it cannot be read."""
         try:
             return ManifestFiles.model_validate_json(await self._bus.objects.get(started.artifacts))
-        except (FedbusError, ValueError):
+        except FedbusError, ValueError:
             # The error appears when a client requests the manifest.
             return None
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeVar
 
 from pydantic import ValidationError
 from starlette.requests import Request
@@ -45,7 +44,6 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, filter_of
 
 Handler = Callable[[Request], Awaitable[Response]]
-M = TypeVar("M", HelperJoined, SealsChecked)
 
 
 async def _run_of_helper(bus: Bus, run: str, helper: str) -> RunStarted | None:
@@ -154,7 +152,7 @@ class HelperPaths:
         return PlainTextResponse("published\n", 201 if published.created else 200)
 
 
-async def _message(request: Request, kind: type[M]) -> M:
+async def _message[M: (HelperJoined, SealsChecked)](request: Request, kind: type[M]) -> M:
     try:
         message = kind.model_validate_json(await read_bytes(request, JSON_TYPE, MAX_EVENT_BYTES))
     except ValidationError as error:

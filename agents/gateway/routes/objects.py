@@ -56,7 +56,7 @@ class ObjectPaths:
         try:
             if await self._visibility.is_hidden(sha256, grant):
                 return _missing()
-        except (TimeoutError, FedbusError, sqlite3.Error):
+        except TimeoutError, FedbusError, sqlite3.Error:
             return _not_ready()
         try:
             ref = await self._find(sha256)
@@ -129,7 +129,7 @@ class ObjectPaths:
         first = await anext(chunks, b"")
         return StreamingResponse(self._stream(first, chunks), status, headers, ref.media_type)
 
-    async def _stream(self, first: bytes, rest: AsyncGenerator[bytes, None]) -> AsyncIterator[bytes]:
+    async def _stream(self, first: bytes, rest: AsyncGenerator[bytes]) -> AsyncIterator[bytes]:
         async with contextlib.aclosing(rest):
             self.served_bytes += len(first)
             yield first

@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections import Counter
-from typing import TypeVar
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -49,7 +48,6 @@ MAX_POSTS = 2
 """Most messages of one site that the gateway reads at a time. This bounds the memory that a site can take."""
 MAX_SUMMARIES = 200
 """Most summaries of one site that a gateway process stores."""
-P = TypeVar("P", bound=Payload)
 
 
 class SitePaths:
@@ -169,7 +167,7 @@ class SitePaths:
                 return published.model
         raise InvalidRequestError(f"round {event.round} has no model, or the site has skipped the one before")
 
-    async def _newest(self, kind: type[P], **tokens: str) -> P | None:
+    async def _newest[P: Payload](self, kind: type[P], **tokens: str) -> P | None:
         """Return the newest event of this type whose subject has these parts, such as ``run="heart"``, or None."""
         stored = await self._bus.newest(filter_of(kind, **tokens))
         if stored and isinstance(stored.event.data, kind):

@@ -6,7 +6,6 @@ A handler lets the errors rise, and ``reporting_errors`` turns them into respons
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 from starlette.requests import Request
@@ -33,10 +32,7 @@ class Body(BaseModel):
     model_config = ConfigDict(extra="forbid")
 
 
-T = TypeVar("T", bound=BaseModel)
-
-
-async def read_body(request: Request, model: type[T], limit: int = MAX_BODY) -> T:
+async def read_body[T: BaseModel](request: Request, model: type[T], limit: int = MAX_BODY) -> T:
     """Parse the JSON body of a request.
 
     Raises:

@@ -6,16 +6,14 @@ import asyncio
 import logging
 import math
 import time
-from typing import Generic, TypeVar
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 MIN_HOLD_S = 1.0
 """Seconds before a connection may be evicted, unless its address has more connections than the newcomer's. A correct
 client usually finishes its handshake in that time."""
 
 
-class AddressQueue(Generic[T]):
+class AddressQueue[T]:
     """Connections in the order of their arrival.
 
     The caller limits their number. If there are too many, it evicts the oldest one from the address with the most

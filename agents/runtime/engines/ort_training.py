@@ -7,8 +7,8 @@ from pathlib import Path
 
 from fedbus.agents.core.learning.interfaces import Engine
 from fedbus.agents.runtime.engines import EngineMaker
-from fedbus.artifacts.engines import why_no_training_build
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest
+from fedbus.artifacts.ort_training.training_build import why_no_training_build
 
 
 def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine:

@@ -44,7 +44,7 @@ def read_encoder(
                 encoder = image_encoder(model, LayersConfig.model_validate(config["vision_config"]))
             case _:
                 return None
-    except (KeyError, ValidationError):
+    except KeyError, ValidationError:
         # A part of the encoder is trained, or it has other layers than the usual ones.
         return None
     has_square_patches = encoder.patches.shape[2] == encoder.patches.shape[3]

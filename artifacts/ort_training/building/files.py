@@ -14,7 +14,6 @@ import onnx
 import torch
 from numpy.typing import NDArray
 
-from fedbus.artifacts.engines import why_no_training_build
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.graph_names import ACTIVATIONS, PIXELS
 from fedbus.artifacts.manifest import ORT_TRAINING, BackboneSpec
@@ -26,6 +25,7 @@ from fedbus.artifacts.ort_training.building.graphs import (
     write_training_graphs,
 )
 from fedbus.artifacts.ort_training.building.optimizer_graph import build_optimizer
+from fedbus.artifacts.ort_training.training_build import why_no_training_build
 from fedbus.artifacts.train_mode import TrainMode, parse_mode
 
 

@@ -14,12 +14,12 @@ import onnx
 import torch
 from numpy.typing import NDArray
 from onnx import TensorProto, helper, numpy_helper
-from onnxruntime import SessionOptions
 
-from fedbus.artifacts.engines.sessions import ort
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.graph_names import ACTIVATIONS, LABELS, LOGITS, LOSS, PIXELS, exported_name
 from fedbus.artifacts.graphs import IR_VERSION, needed_nodes, rename_values, replace_all
+from fedbus.artifacts.ort_training.child import TrainingBuild
+from fedbus.artifacts.ort_training.process import TrainingProcess
 from fedbus.data.wording import some_of
 
 # In this opset, LayerNorm becomes primitive nodes. onnxruntime's gradient builder aborts on the LayerNormalization
@@ -27,7 +27,6 @@ from fedbus.data.wording import some_of
 OPSET = 15
 # Largest size of all parameters, in bytes. A protobuf message has at most 2 GiB, of which 16 MiB are left for nodes.
 _PROTOBUF_LIMIT = 2**31 - 2**24
-_ERROR_SEVERITY = 3
 NamedParameters = Mapping[str, torch.nn.Parameter]
 """The parameters that a model uses, frozen or trained, by their plain names."""
 
@@ -128,14 +127,17 @@ def write_training_graphs(
     _add_loss(forward.graph, label_smoothing)
     forward = onnx.shape_inference.infer_shapes(forward)
     _move_parameters_to_inputs(forward.graph, trainable | frozen)
-    training_model = _training_model(forward, trainable)
+    process = TrainingProcess()
+    training_model = _training_model(process, forward, trainable)
     part = "suffix_" if suffix else ""
     for role, graph in (("training_model", training_model), ("eval_model", forward)):
         graph.ir_version = min(graph.ir_version, IR_VERSION)
         onnx.save(graph, paths[part + role])
     trainable_tensors = [tensor.SerializeToString() for name, tensor in tensors.items() if name in trainable]
     frozen_tensors = [tensor.SerializeToString() for name, tensor in tensors.items() if name in frozen]
-    ort.save_checkpoint(trainable_tensors, frozen_tensors, os.fspath(paths[f"{part}checkpoint"]), False)
+    process.call(
+        TrainingBuild.save_checkpoint, trainable_tensors, frozen_tensors, os.fspath(paths[f"{part}checkpoint"])
+    )
     # The parameter buffer of a session has the order of the training model's inputs, here and in the browser.
     order = [value.name for value in training_model.graph.input if value.name in trainable]
     return {name: numpy_helper.to_array(tensors[name]).astype(np.float32) for name in order}
@@ -169,18 +171,13 @@ def _move_parameters_to_inputs(graph: Any, names: Set[str]) -> None:
     replace_all(graph.initializer, (tensor for tensor in graph.initializer if tensor.name not in names))
 
 
-def _training_model(forward: Any, trainable: Set[str]) -> Any:
+def _training_model(process: TrainingProcess, forward: Any, trainable: Set[str]) -> Any:
     """Return the forward pass with the gradients of the `trainable` parameters, which onnxruntime derives."""
-    options = SessionOptions()
-    # At lower severities, onnxruntime logs every graph transformation to standard error.
-    options.log_severity_level = _ERROR_SEVERITY
     try:
-        optimized = ort.get_optimized_model(forward.SerializeToString(), set(trainable), options)
-        builder = ort.GradientGraphBuilder(optimized, {LOSS}, set(trainable), LOSS, options)
-        builder.build()
+        derived = process.call(TrainingBuild.add_gradients, forward.SerializeToString(), set(trainable), LOSS)
     except RuntimeError as error:
         raise ExportError(f"onnxruntime cannot derive the gradient of this model: {error}") from error
-    model = onnx.load_model_from_string(builder.get_model())
+    model = onnx.load_model_from_string(derived)
     _accumulate_gradients(model.graph, trainable)
     return model
 

@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, TypeVar
+from typing import IO, TYPE_CHECKING
 
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.file_locks import try_lock
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
     from ssl import SSLContext
 
-T = TypeVar("T")
 CONNECT_TO_PARENT = """
 import socket, sys
 connection = socket.socket(fileno=int(sys.argv.pop()))
@@ -72,7 +71,7 @@ def is_valid_name(name: str) -> bool:
     return "\0" not in name
 
 
-def when_free(action: Callable[[], T]) -> T:
+def when_free[T](action: Callable[[], T]) -> T:
     """Read, replace or delete a file that another process may have open for a moment, and return the result."""
     return action()
 

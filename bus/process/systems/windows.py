@@ -19,7 +19,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
 import ntsecuritycon
 import psutil
@@ -31,7 +31,6 @@ from fedbus.bus.process.systems import windows_api as api
 
 assert sys.platform == "win32"
 
-T = TypeVar("T")
 CONNECT_TO_PARENT = """
 import os, socket
 port, secret = os.environ.pop("_FEDBUS_PARENT").split()
@@ -107,7 +106,7 @@ def is_valid_name(name: str) -> bool:
     return not (_DEVICE_NAME.fullmatch(name) or _FORBIDDEN_IN_NAME.search(name))
 
 
-def when_free(action: Callable[[], T]) -> T:
+def when_free[T](action: Callable[[], T]) -> T:
     """Retry for ``BUSY_S``. Windows neither replaces nor deletes an open file, nor opens one that is being replaced."""
     retrying = tenacity.Retrying(
         retry=tenacity.retry_if_exception_type(PermissionError),
@@ -196,7 +195,7 @@ def _accept(listener: socket.socket, child: subprocess.Popen[bytes], secret: byt
     while time.monotonic() < deadline:
         try:
             connection, _ = listener.accept()
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             if child.poll() is not None:
                 return _ended_connection()
             continue

@@ -122,7 +122,7 @@ def _line(line: str) -> Any:
     """Return the value in a line of JSON Lines: an empty list if it is blank, and None if it is no JSON."""
     try:
         return _parsed(line) if line.strip() else []
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from numpy.typing import NDArray
 
@@ -15,8 +15,6 @@ from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.formats.fixed.rows import FileRows, named_rows
 from fedbus.data.formats.typed_tables import MEMORY_PER_BYTE, load_sheets, parquet_classes
 from fedbus.data.tables.few_bits import as_typed
-
-T = TypeVar("T")
 
 
 def read_sheets(path: Path, sheet: str | None) -> dict[str, list[list[Any]]]:
@@ -47,7 +45,7 @@ def _rows_of(columns: Mapping[str, list[Any]]) -> FileRows:
     return named_rows([*columns], enumerate(zip(*columns.values(), strict=True), 1))
 
 
-def _in_child(read: Callable[[Path], T], path: Path, package: str) -> T:
+def _in_child[T](read: Callable[[Path], T], path: Path, package: str) -> T:
     with reading(path, TableError, OSError, hint="save it again, or as CSV"):
         return read_in_child(read, path, growth=MEMORY_PER_BYTE, packages=[package])
 

@@ -49,7 +49,8 @@ class Calendar(NamedTuple):
     def _beginnings(self, steps: NDArray[np.float64]) -> NDArray[np.datetime64]:
         origin = np.datetime64(self.origin)
         if self.seconds:
-            return origin + np.rint(steps * self.seconds * 1_000).astype("timedelta64[ms]")
+            times: NDArray[np.datetime64] = origin + np.rint(steps * self.seconds * 1_000).astype("timedelta64[ms]")
+            return times
         years, rest = np.divmod(np.floor(steps), self.per_year)
         if self.per_year == _WEEKS:
             within_year = (7 * rest).astype("timedelta64[D]")

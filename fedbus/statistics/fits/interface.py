@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from abc import abstractmethod
 from collections.abc import Sequence
-from typing import NamedTuple, Protocol, Self, TypeVar
+from typing import NamedTuple, Protocol, Self
 
 import numpy as np
 
@@ -14,8 +14,6 @@ from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Frozen
-
-Examples = TypeVar("Examples", contravariant=True)
 
 
 class FitFailedError(StrategyBrokenError):
@@ -77,7 +75,7 @@ class Solved(NamedTuple):
     server_state: bytes | None = None
 
 
-class Fit(Protocol[Examples]):
+class Fit[Examples](Protocol):
     """The two sides of a fit: each contributor calls ``sums``, and the aggregator calls ``solve`` with their total.
 
     Neither has side effects. The serialised model contains all that the fit keeps between two rounds.

@@ -38,7 +38,7 @@ class TotalCounts:
     @classmethod
     def of(cls, rows: Rows, unlisted: int) -> TotalCounts:
         """Count the persons in the rows that a fit would use."""
-        counts = map(partial(_counts, rows.persons), rows.formula.variables, rows.columns)
+        counts = map(partial(_counts, rows.persons), rows.formula.variables, rows.columns, strict=True)
         return cls(rows.formula, rows.person_count, unlisted, tuple(counts))
 
     @classmethod

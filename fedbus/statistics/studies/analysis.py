@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import ClassVar, Generic, NamedTuple, TypeVar
+from typing import ClassVar, NamedTuple
 
 import numpy as np
 
@@ -17,8 +17,6 @@ from fedbus.statistics.studies.plan import Entry, PlanVariable, StudyPlan
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.results import AnalysisResult
 
-EntryT = TypeVar("EntryT", bound=Entry)
-State = TypeVar("State", bound=Frozen)
 StepGuard = Callable[[Support], None]
 """A site's check of a step whose coefficients the coordinator has chosen. It can raise AnalysisRefusedError."""
 
@@ -30,7 +28,7 @@ class SmallCount(NamedTuple):
     counts: str
 
 
-class Part(ABC, Generic[State]):
+class Part[State: Frozen](ABC):
     """One site's rows in an analysis. It keeps what several rounds need, such as a design matrix.
 
     Attributes:
@@ -72,7 +70,7 @@ class Part(ABC, Generic[State]):
         """Return the sums that a state asks for. Raise AnalysisRefusedError if they must not or cannot be sent."""
 
 
-class Analysis(ABC, Generic[EntryT, State]):
+class Analysis[EntryT: Entry, State: Frozen](ABC):
     """Carries out one entry of a plan. Its state is all that it keeps between rounds, and every site can read that.
 
     Attributes:

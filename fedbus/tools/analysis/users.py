@@ -18,7 +18,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import TypeVar
 
 import numpy as np
 
@@ -58,7 +57,6 @@ from fedbus.tools.views.user_statistics import UserResults
 
 _SHARED_METHODS = {"proximal": 0.0, "personal": (), "ditto": 0.0, "has_control": False, "control": None}
 """Values that switch off FedProx, personal layers, Ditto and SCAFFOLD, which make no sense for a user alone."""
-P = TypeVar("P", bound=Payload)
 Progress = Callable[[int, int], None]
 """Called with the number of measured users and that of all users."""
 
@@ -319,7 +317,7 @@ def _measured(results: Iterator[TrainedUpdate], count: int, progress: Progress) 
         yield result.user, result
 
 
-def _payloads(events: Sequence[Stored], payload: type[P]) -> Iterator[P]:
+def _payloads[P: Payload](events: Sequence[Stored], payload: type[P]) -> Iterator[P]:
     return (stored.event.data for stored in events if isinstance(stored.event.data, payload))
 
 

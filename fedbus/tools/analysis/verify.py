@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel, ValidationError
 
@@ -55,7 +55,6 @@ from fedbus.tools.analysis.replay.rounds import LOST_OBJECT_CODES, AggregatorRep
 from fedbus.tools.analysis.replay.single_events import GatewayReplay
 from fedbus.tools.run_control.deletion.withdrawn_runs import check_not_withdrawn
 
-D = TypeVar("D", bound=BaseModel)
 MOST_GAPS = 100
 """Most missing events that are reported one by one."""
 
@@ -393,7 +392,9 @@ async def _check_round(
             result.problems.append(Problem("object", f"{where}: the {what}: {error.message}", sequence))
 
 
-async def _document(objects: Objects, result: Verification, what: str, ref: Ref, schema: type[D]) -> D | None:
+async def _document[D: BaseModel](
+    objects: Objects, result: Verification, what: str, ref: Ref, schema: type[D]
+) -> D | None:
     """Read a JSON object. If it is missing or malformed, add a problem and return None."""
     try:
         return schema.model_validate_json(await objects.get(ref))

@@ -6,14 +6,13 @@ import asyncio
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any, TypeVar
+from typing import Any
 
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.wording import Progress
 from fedbus.tools.dashboard.data_jobs import JobStatus
 from fedbus.tools.starting.listener import PreparationListener
 
-T = TypeVar("T")
 REPORT_S = 0.2
 """Seconds between two reports of progress, so that the gateway does not read thousands of them."""
 
@@ -43,7 +42,7 @@ class UploadListener(PreparationListener):
         """Return a context for the reading of the data, which yields the function that reports its counts."""
         return nullcontext(self.progress)
 
-    def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
+    def run_labeller[T](self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
         """Run the labelling in ``work`` to its end, report its counts of photos, and return its result."""
         stage = f"labelling with {self._model}"
         return asyncio.run(

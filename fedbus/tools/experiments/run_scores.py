@@ -10,7 +10,6 @@ import statistics
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,7 +20,6 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.tools.experiments.measures import COSTS, RunMeasure
 
-K = TypeVar("K")
 _EXACT_DIGITS = 12
 """Decimal places to which a score is compared with a target, so that a rounding error does not miss it."""
 LATE_ROUNDS = 10
@@ -155,7 +153,7 @@ def _mean(values: Curve) -> float | None:
     return statistics.fmean(numbers) if numbers else None
 
 
-def comparable(runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
+def comparable[K](runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
     """Return the runs with the stop rules of all of them, so that all take a score from the same held-out examples.
 
     A run with a stop rule is scored on the report half. That half is easier or harder than all examples, by about the

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 from pydantic_core import from_json
@@ -40,7 +40,6 @@ from fedbus.tools.experiments.user_scores import read_users
 from fedbus.tools.views.cost import COST_EVENTS, RunCost
 from fedbus.tools.views.user_results import NoUserResultsError, user_results
 
-Name = TypeVar("Name")
 _NEEDED_TYPES = {event.TYPE.encode() for event in (*COST_EVENTS, ModelEvaluated, RunFinished)}
 """Types of the events that are needed. Other lines are not parsed, which saves time."""
 _TYPE = re.compile(rb'"fedbus\.([a-z._]+)"')
@@ -243,7 +242,7 @@ def _by_class(classes: Sequence[str], measures: ClassMeasures) -> dict[Criterion
     return values
 
 
-def _curves(by_round: Mapping[int, Mapping[Name, float | None]], length: int) -> dict[Name, Curve]:
+def _curves[Name](by_round: Mapping[int, Mapping[Name, float | None]], length: int) -> dict[Name, Curve]:
     """Return a curve for each name that has a value in one of the first ``length`` rounds."""
     curves = defaultdict[Name, Curve](lambda: np.full(length, np.nan))
     for number, values in by_round.items():

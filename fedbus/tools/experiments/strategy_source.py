@@ -111,5 +111,5 @@ def _source(part: object) -> str:
     """Return the source of a module or class, or an empty text if it has no source."""
     try:
         return "" if part is None else inspect.getsource(part)  # type: ignore[arg-type]
-    except (OSError, TypeError):
+    except OSError, TypeError:
         return ""

@@ -34,7 +34,7 @@ def earlier_folders(folder: Path, run: str) -> Iterator[tuple[Path, Mapping[str,
         if name.fullmatch(path.name) and path.is_dir() and not path.is_symlink():
             try:
                 config = json.loads((path / IDENTITY_FILE).read_text())
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 # Earlier versions wrote no such file.
                 config = _config(path / f"run-{run}.wandb")
             if isinstance(config, dict) and config:
@@ -52,7 +52,7 @@ def _config(file: Path) -> dict[str, Any]:
                 if message.HasField("run"):
                     items = message.run.config.update
                     return {item.key or ".".join(item.nested_key): json.loads(item.value_json) for item in items}
-    except (OSError, ValueError, damaged):
+    except OSError, ValueError, damaged:
         pass
     return {}
 

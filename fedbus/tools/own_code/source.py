@@ -79,7 +79,7 @@ def read_source(code: str) -> Source:
         raise OwnCodeError(f"{error.filename} cannot be read: {error.strerror}", hint=hint) from None
     try:
         functions = FUNCTIONS.intersection(_names(ast.parse(content, path)))
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         # The site's Python can be newer than this one. It reports a real mistake when it imports the file.
         functions = FUNCTIONS.intersection(re.findall(r"(?m)^def (\w+)", content.decode(errors="replace")))
     if "train" not in functions:

@@ -8,15 +8,13 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from difflib import get_close_matches
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pydantic import ValidationError
 
 from fedbus.data.wording import and_more, listed, number_of, one_line, quoted, short
 from fedbus.statistics.studies.plan_checks import PlanError
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 Key = tuple[str, ...]
 _SHOWN_MISTAKES = 50
 _SHOWN_NAMES = 12
@@ -94,7 +92,7 @@ def located(place: Place) -> Iterator[None]:
         yield
 
 
-def each(step: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
+def each[Item, Result](step: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
     """Return a step's result for each item, or raise the mistakes of all."""
     results = []
     with Mistakes() as mistakes:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from datetime import date
 from difflib import get_close_matches
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
 
@@ -146,10 +146,9 @@ class CurvesSection(AnalysisSection):
     rows: Literal["first"] | None = Field(None, description='"first"')
 
 
-SectionT = TypeVar("SectionT", bound=Section)
-
-
-def read_section(kind: type[SectionT], content: object, place: Place, mistakes: Mistakes) -> SectionT:
+def read_section[SectionT: Section](
+    kind: type[SectionT], content: object, place: Place, mistakes: Mistakes
+) -> SectionT:
     """Return a table of the file, and record its mistakes. Raise MistakeError if they leave its meaning open."""
     fields = kind.model_fields
     if not isinstance(content, dict):

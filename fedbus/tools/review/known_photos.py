@@ -197,7 +197,7 @@ def _sample_of(photo: ImageSource) -> bytes:
             for start in (0, (size - _SAMPLE_BYTES) // 2, size - _SAMPLE_BYTES):
                 stream.seek(max(0, start))
                 pieces.append(stream.read(_SAMPLE_BYTES))
-    except (ImageFileError, OSError):
+    except ImageFileError, OSError:
         return photo.name.encode()
     return b"".join(pieces)
 

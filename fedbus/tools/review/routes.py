@@ -90,7 +90,7 @@ def _review(labels: LabelList) -> Review:
         file=str(labels.path),
         command=labels.review_command,
         classes=adviser.run.classes,
-        photos=tuple(map(listed, adviser.entries, adviser.runners_up)),
+        photos=tuple(map(listed, adviser.entries, adviser.runners_up, strict=True)),
         advice=advice,
         problem=file.problem,
     )

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import replace
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx2
 from pydantic import BaseModel, ValidationError
@@ -36,7 +36,6 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.bus.schemas.values import Ref
 
-M = TypeVar("M", bound=BaseModel)
 UPLOAD_S = 600.0
 """Seconds that the gateway may take to store a large model."""
 BLOCK_BYTES = 1 << 20
@@ -54,7 +53,7 @@ class NotForResearchersError(FedbusError):
 class _Requests(GatewayConnection):
     """The HTTP requests of a researcher."""
 
-    async def document(self, path: str, kind: type[M]) -> M:
+    async def document[M: BaseModel](self, path: str, kind: type[M]) -> M:
         """Fetch a JSON document, and parse it as the model ``kind``."""
         try:
             return kind.model_validate_json(await self.get(path, {}))
@@ -242,12 +241,12 @@ class GatewayBus:
 
     def follow(
         self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
-    ) -> contextlib.aclosing[AsyncGenerator[Stored | CaughtUp, None]]:
+    ) -> contextlib.aclosing[AsyncGenerator[Stored | CaughtUp]]:
         """Iterate over the events that match ``filter``. With ``live``, the filter has to name exactly one run."""
         filters = [filter] if isinstance(filter, str) else list(filter)
         return contextlib.aclosing(self._followed(filters, after, live))
 
-    async def _followed(self, filters: list[str], after: int, live: bool) -> AsyncGenerator[Stored | CaughtUp, None]:
+    async def _followed(self, filters: list[str], after: int, live: bool) -> AsyncGenerator[Stored | CaughtUp]:
         """Yield the stored events, then ``CaughtUp``, and with ``live`` the new ones. Reconnect if the feed breaks."""
         for stored in await self._stored(filters):
             if stored.sequence > after:

@@ -29,7 +29,7 @@ class PreparedData:
     @property
     def datasets(self) -> tuple[Dataset, ...]:
         """The datasets, opened."""
-        return tuple(map(Dataset, self.folders, self.manifests))
+        return tuple(map(Dataset, self.folders, self.manifests, strict=True))
 
 
 def dataset_folders(out: Path, *, both: bool) -> tuple[Path, ...]:

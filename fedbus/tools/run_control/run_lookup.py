@@ -109,7 +109,7 @@ async def users_at_edges(bus: EventBus, started: RunStarted) -> int:
     """
     try:
         dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
-    except (FedbusError, ValueError):
+    except FedbusError, ValueError:
         return 0
     return sum(bool(user.shard and user.shard.edge) for user in dataset.users)
 

@@ -90,7 +90,7 @@ def _classes_of(model: str) -> tuple[str, ...]:
     """Return the classes of a pretrained model, or none if they cannot be read. The demo then says what is wrong."""
     try:
         return read_model_input(_config_folder(model)).classes
-    except (FedbusError, ImportError, OSError, ValueError):
+    except FedbusError, ImportError, OSError, ValueError:
         return ()
 
 

@@ -8,10 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, NamedTuple, ParamSpec, TypeVar, cast
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Any, NamedTuple, cast
 
 
 class Stopwatch:
@@ -20,7 +17,7 @@ class Stopwatch:
     def __init__(self) -> None:
         self.seconds = 0.0
 
-    def timed(self, function: Callable[P, T]) -> Callable[P, T]:
+    def timed[**P, T](self, function: Callable[P, T]) -> Callable[P, T]:
         """Wrap a function, so that the stopwatch runs during its calls."""
 
         def call(*arguments: P.args, **options: P.kwargs) -> T:
@@ -32,7 +29,7 @@ class Stopwatch:
 
         return call
 
-    def timed_engine(self, engine: T) -> T:
+    def timed_engine[T](self, engine: T) -> T:
         """Wrap an engine, so that the stopwatch runs during the calls of its methods."""
         return cast(T, _TimedMethods(engine, self))
 

@@ -56,7 +56,7 @@ def read_json_devices(path: Path) -> Table | None:
         return None
     try:
         content = json.loads(read_text(path))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if isinstance(content, Mapping):
         records: Iterable[tuple[str | None, Any]] = content.items()

@@ -286,7 +286,7 @@ class WorkerPool:
         """Turn a broken connection into a WorkerFailedError with the worker's exit code."""
         try:
             yield
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise _ended(self._workers[connection].process) from None
 
 

@@ -40,7 +40,7 @@ def audit_lines(folder: Path) -> Iterator[str]:
                 continue
             try:
                 yield from map(one_line, _entry_lines(json.loads(line)))
-            except (ValueError, KeyError, TypeError, AttributeError):
+            except ValueError, KeyError, TypeError, AttributeError:
                 yield f"line {number} of {SENT_LOG} is damaged, or from a later version of fedbus"
     if ledger := Ledger.of_site(folder):
         yield from ledger.in_words()

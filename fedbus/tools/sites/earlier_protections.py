@@ -38,7 +38,7 @@ def earlier_protections(folder: Path, data: Path, given: Protections) -> Protect
     try:
         records = _Records(folder)
         found = [*records.protections(data)]
-    except (OSError, ValueError, SyntaxError, KeyError, TypeError):
+    except OSError, ValueError, SyntaxError, KeyError, TypeError:
         hint = "restore its files, or join in a new folder with all the options that protect the site"
         raise WrongUsageError(f"cannot tell from {folder.absolute()} which options the site had", hint=hint) from None
     if records.last_problem == "unprotected" and not _demands_masks([*found, *given]):

@@ -48,7 +48,7 @@ def read_formats(budget: RowBudget) -> Formats:
         return Formats.model_validate_json(path.read_bytes())
     except FileNotFoundError:
         return Formats()
-    except (ValidationError, OSError):
+    except ValidationError, OSError:
         hint = "restore it, or delete it; the site then finds the formats again"
         raise WrongUsageError(f"cannot read {path.absolute()}", hint=hint) from None
 

@@ -24,7 +24,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import ValidationError
 
@@ -65,7 +64,6 @@ from fedbus.tools.sites.study import describe_study, joined_line
 from fedbus.tools.sites.study_book import INEXACT, OPEN
 from fedbus.tools.sites.study_request import run_request
 
-T = TypeVar("T")
 WORK = ".work-"
 """Start of the name of a run's private folder. It exists from the site's consent until the model is exported."""
 REMIND_EVERY_S = 60.0
@@ -158,7 +156,7 @@ class FollowedRun:
         """
         try:
             return await self._follow_feed()
-        except (RunRewoundError, PausedError, RequestRefusedError, DiskFullError):
+        except RunRewoundError, PausedError, RequestRefusedError, DiskFullError:
             self._stage = _Stage.OUTDATED
             raise
         finally:
@@ -538,14 +536,14 @@ class FollowedRun:
             self.problem = _as_problem(error)
         self.feed.changed.set()
 
-    async def _compute(self, step: str, work: Callable[[], T]) -> T:
+    async def _compute[T](self, step: str, work: Callable[[], T]) -> T:
         """Return a release for the coordinator. Raise PausedError if own code may have read a changed file for it."""
         result = await self._in_thread(step, work)
         if self._version and self._version.is_read_by_code:
             await self._check_unchanged(self._version)
         return result
 
-    async def _in_thread(self, step: str, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, step: str, work: Callable[[], T]) -> T:
         """Do slow work outside of the event loop. The log names ``step`` if it takes minutes."""
 
         async def remind() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,8 +23,7 @@ from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.file_versions import ParsedTables
 
 Vector = NDArray[np.float32]
-Model = TypeVar("Model", Vector, bytes)
-"""A model as its learner takes it: the trainable parameters, or the JSON of a fit."""
+"""The trainable parameters. The learner of a fit takes JSON as its model instead."""
 
 
 class SiteProblemError(FedbusError):
@@ -182,7 +181,7 @@ def mapped_vector(file: Path) -> Vector:
     return np.memmap(file, "<f4", "r")
 
 
-class SiteLearner(Protocol[Model]):
+class SiteLearner[Model: (Vector, bytes)](Protocol):
     """Trains and evaluates on a site's data. One thread at a time calls it. A model can be read-only.
 
     A result depends only on the arguments, and not on earlier calls. All methods can raise ``SiteProblemError``.

@@ -130,7 +130,7 @@ class Protections:
                 return cls(_STORED.validate_json(path.read_bytes()))
             note = last_note(folder, "protections")
             return cls(_STORED.validate_python(note.get("record"))) if note else None
-        except (ValidationError, OSError):
+        except ValidationError, OSError:
             hint = "restore it, or delete it; the site then takes its options from its audit trail"
             raise WrongUsageError(f"cannot read the site's options in {path.absolute()}", hint=hint) from None
 

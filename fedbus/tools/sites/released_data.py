@@ -139,11 +139,13 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
     too_close = {}
     for path, version in earlier.items():
         counts_persons = recur or version.persons[0] is not None
-        for count in map(differing_persons, version.parts, version.persons, now[version.columns], persons):
+        for count in map(
+            differing_persons, version.parts, version.persons, now[version.columns], persons, strict=False
+        ):
             if 0 < count < setup.min_count:
                 too_close[path] = number_of(count, "persons" if counts_persons else "rows")
     rows = now[present_columns]
-    of_persons = [_sorted(keys) if recur else None for keys in map(person_keys, rows, persons)]
+    of_persons = [_sorted(keys) if recur else None for keys in map(person_keys, rows, persons, strict=False)]
     present = _Hashed(present_columns, [*map(_sorted, rows)], of_persons)
     return ComparedRows(folder, key, present, setup.min_count, too_close, mapped.persons.noun)
 

@@ -11,7 +11,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -41,7 +41,6 @@ MAX_BYTES = 2**30
 _SCRAMBLER = np.uint64(0x9E3779B97F4A7C15)
 """An odd factor, after which the first bits of a product depend on all bits of a number."""
 _DIGESTS = 2**16 - 1
-Name = TypeVar("Name")
 
 
 class AskedRows(NamedTuple):
@@ -137,7 +136,7 @@ class ReleasedSubsets:
         """Return whether any earlier set would be compared."""
         return not all(map(self._is_own, self._studies()))
 
-    def close_to(self, asked: Mapping[Name, AskedRows]) -> dict[Name, EarlierSet]:
+    def close_to[Name](self, asked: Mapping[Name, AskedRows]) -> dict[Name, EarlierSet]:
         """Return those that nearly equal an earlier set. The same question about the same rows tells nothing new."""
         close: dict[Name, EarlierSet] = {}
         repeated = set()
@@ -153,7 +152,7 @@ class ReleasedSubsets:
                         close.setdefault(name, EarlierSet(str(study.run), count))
         return {name: earlier for name, earlier in close.items() if name not in repeated}
 
-    def numbers_close_to(self, asked: Mapping[Name, AskedNumber]) -> dict[Name, EarlierSet]:
+    def numbers_close_to[Name](self, asked: Mapping[Name, AskedNumber]) -> dict[Name, EarlierSet]:
         """Return those that differ in only a few persons from an earlier number with a common column."""
         close: dict[Name, EarlierSet] = {}
         repeated = set()

@@ -116,7 +116,7 @@ class RunFeed:
                 else:
                     self._take(item.stored)
 
-    async def _skip_known(self, feed: AsyncGenerator[FeedEvent | None, None]) -> None:
+    async def _skip_known(self, feed: AsyncGenerator[FeedEvent | None]) -> None:
         """Read a new connection up to the newest event that is known. Raise RunRewoundError if it lacks that one."""
         newest_id = self._newest_id
         if not newest_id:

@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
@@ -19,8 +18,6 @@ from fedbus.bus.errors import ObjectCorruptError
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.outdated import unreadable_error
-
-M = TypeVar("M", bound=BaseModel)
 
 
 class ObjectDownloader:
@@ -35,7 +32,7 @@ class ObjectDownloader:
         self._check = check
         self._loop = asyncio.get_running_loop()
 
-    def document(self, kind: type[M], ref: Ref) -> M:
+    def document[M: BaseModel](self, kind: type[M], ref: Ref) -> M:
         """Parse a JSON object. An unknown field raises SiteProblemError, because it could change the training."""
         try:
             return kind.model_validate_json(self.file_of(ref).read_bytes())

@@ -66,7 +66,7 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         division = source.divided(recorded_split)
         encoder = Encoder(setup, run, source, note)
         # There is one part for each side: the training examples, and then the held-out ones if there are any.
-        parts = [*map(encoder.examples, *division.scored_parts(note))]
+        parts = [*map(encoder.examples, *division.scored_parts(note), strict=True)]
         findings = (
             *checked_findings(parts, source, setup, run, note),
             *_invalid_value_findings(encoder, setup),

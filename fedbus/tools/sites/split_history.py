@@ -134,6 +134,6 @@ def _scored_models(sent_log: Path) -> Iterator[_Scored]:
                 entry = json.loads(line)
                 event = entry["message"]["event"]
                 yield _Scored(event["run"], event["round"], event["model"], datetime.fromisoformat(entry["time"]))
-            except (ValueError, KeyError, TypeError):
+            except ValueError, KeyError, TypeError:
                 # A crash or a full disk can leave half a line.
                 continue

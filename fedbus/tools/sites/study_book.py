@@ -22,7 +22,7 @@ import os
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 from pydantic import BaseModel, Field, ValidationError
 
@@ -40,7 +40,6 @@ OPEN = "open"
 """The ``Request.progress`` of a run that has not ended, while the site waits or has refused it."""
 INEXACT = "waits: small cells, or cells that do not fit"
 """That of a linear fit or a plan to which the site cannot send exact sums."""
-M = TypeVar("M", bound=BaseModel)
 Verdict = Literal["approved", "unasked", "undecided", "declined"]
 """``unasked`` means that the site needs no approval and takes part, and ``undecided`` that it waits for one."""
 # These files in ``STUDIES`` store whether approvals are on, and why the data are not in use.
@@ -256,7 +255,7 @@ class StudyBook:
             return False
         try:
             content = json.loads(self.content_file(request).read_bytes())
-        except (ValueError, OSError):
+        except ValueError, OSError:
             return request.progress == INEXACT and not request.is_plan
         config = content["run"]["config"]
         choices = content["site"]
@@ -306,14 +305,14 @@ class StudyBook:
         if not approves:
             write_note(self.folder, "refused", study=request.name, by=decision.by, digest=request.digest)
 
-    def load(self, name: str, kind: type[M]) -> M | None:
+    def load[M: BaseModel](self, name: str, kind: type[M]) -> M | None:
         """Return the record of one kind under a name, if there is one."""
         path = self._path(name, kind)
         try:
             return kind.model_validate_json(when_free(path.read_bytes))
         except FileNotFoundError:
             return None
-        except (ValidationError, OSError):
+        except ValidationError, OSError:
             hint = "restore it for the account that runs the site, or delete it and decide again"
             raise WrongUsageError(f"cannot read {path.absolute()}", hint=hint) from None
 
@@ -344,5 +343,5 @@ def operator() -> str:
     """Return the account that runs this process, or the one behind sudo."""
     try:
         return os.environ.get("SUDO_USER") or getpass.getuser()
-    except (ImportError, KeyError, OSError):
+    except ImportError, KeyError, OSError:
         return f"account {account_id()}"

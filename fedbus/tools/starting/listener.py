@@ -8,15 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Any, TypeVar
+from typing import Any
 
 from fedbus.bus.errors import FedbusError
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.wording import Progress, number_of, some_of
 from fedbus.tools.run_control.prepared_data import PreparedData
 from fedbus.tools.simulation.blocking import run_to_end
-
-T = TypeVar("T")
 
 
 class PreparationListener:
@@ -58,7 +56,7 @@ class PreparationListener:
                 advice = " (fedbus.prepare takes such options)" if finding.options else ""
                 self.warn(f"warning: {finding}{advice}")
 
-    def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
+    def run_labeller[T](self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
         """Label the held-out examples by running the coroutine function ``work``, and return its result.
 
         ``work`` takes a callback for its progress, which it calls with the number of labelled examples and their total.

@@ -203,7 +203,7 @@ class Diagnosis:
         if ref.sha256 not in self._edges_of_users:
             try:
                 users = RunDataset.model_validate_json(await self._bus.objects.get(ref)).users
-            except (FedbusError, ValidationError):
+            except FedbusError, ValidationError:
                 # The labeller fails the run for that, with the reason.
                 return []
             self._edges_of_users[ref.sha256] = {user.user: user.examples.edge for user in users if user.examples.edge}

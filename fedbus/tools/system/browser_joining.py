@@ -89,5 +89,5 @@ async def _responds(gateway: str) -> bool:
     try:
         async with http_client(Address(gateway, authority=ClientSettings().ca)) as http:
             return (await http.get("/readyz")).is_success
-    except (httpx2.HTTPError, FedbusError):
+    except httpx2.HTTPError, FedbusError:
         return False

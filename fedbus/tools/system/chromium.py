@@ -103,7 +103,7 @@ class ChromiumUnusableError(ChromiumMissingError):
 class PageMissingError(FedbusError):
     """The dashboard was not built.
 
-    In a checkout, run `make setup` (Node 22.12 or later, or 20.x from 20.19), and otherwise install fedbus again. Or
+    In a checkout, run `make setup` (Node 26 or later), and otherwise install fedbus again. Or
     train with `--clients native:2`.
     """
 

@@ -89,8 +89,7 @@ def cache_environment(store: Path) -> dict[str, str]:
     # `cache_folder` raises RuntimeError if the account has no home.
     with contextlib.suppress(RuntimeError):
         cache = cache_folder().parent
-        # Before Python 3.14, `Path.exists` raises an error if this account may not enter a parent folder.
-        nearest = next((folder for folder in (cache, *cache.parents) if os.path.exists(folder)), cache)
+        nearest = next((folder for folder in (cache, *cache.parents) if folder.exists()), cache)
         if cache.is_absolute() and os.access(nearest, os.W_OK | os.X_OK):
             return {}
     return {"XDG_CACHE_HOME": str((store / "cache").absolute())}

@@ -179,7 +179,7 @@ def _previous_port(store: Path, host: str) -> int:
     try:
         port = urlsplit((store / GATEWAY_FILE).read_text().strip()).port or 0
         check_port_free(host, port, hint="")
-    except (OSError, ValueError, FedbusError):
+    except OSError, ValueError, FedbusError:
         return 0
     return port
 

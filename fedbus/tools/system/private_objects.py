@@ -115,7 +115,7 @@ async def _objects_of(bus: Bus, started: events.RunStarted) -> AsyncIterator[tup
     yield started.server_state, bucket_of_server_state(config)
     try:
         dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
-    except (ObjectMissingError, ObjectCorruptError, ValidationError):
+    except ObjectMissingError, ObjectCorruptError, ValidationError:
         # `fedbus verify` reports that.
         pass
     else:

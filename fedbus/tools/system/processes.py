@@ -257,13 +257,12 @@ async def _end(name: str, process: Child) -> None:
         _signal_group(process.pid, signal.SIGKILL)
         return
     _signal_group(process.pid, signal.SIGTERM)
-    # This task may be cancelled already. Before Python 3.11.3, ``asyncio.timeout`` then raises no TimeoutError.
-    ended = asyncio.create_task(process.wait())
-    await asyncio.wait([ended], timeout=STOP_GRACE_S)
-    if not ended.done():
+    try:
+        await asyncio.wait_for(process.wait(), STOP_GRACE_S)
+    except TimeoutError:
         log.warning("%s did not stop within %g s; killing it", name, STOP_GRACE_S)
     _signal_group(process.pid, signal.SIGKILL)
-    await ended
+    await process.wait()
 
 
 def _signal_group(pid: int, number: signal.Signals) -> None:

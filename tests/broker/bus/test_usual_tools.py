@@ -76,7 +76,7 @@ async def test_an_agent_may_not_list_streams_or_consumers(guarded: EmbeddedServe
 async def is_answered(nc: Client, subject: str) -> bool:
     try:
         await nc.request(subject, b"", timeout=0.5)
-    except (TimeoutError, nats.errors.Error):
+    except TimeoutError, nats.errors.Error:
         return False
     return True
 

@@ -80,7 +80,7 @@ async def welcome(gateway: Gateway, **options: Any) -> bool:
     try:
         async with talking(gateway, **options):
             return True
-    except (OSError, websockets.WebSocketException):
+    except OSError, websockets.WebSocketException:
         return False
 
 

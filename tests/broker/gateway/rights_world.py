@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, get_args
+from typing import Any, get_args
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import BaseModel
@@ -26,7 +26,6 @@ from fedbus.data.tables.schema import Scaling
 from tests.support import builders
 from tests.support.builders import ANY_REF, START
 
-M = TypeVar("M", bound=BaseModel)
 SCORE = Score(accuracy=0.5, loss=1.0)
 FIT = FitProgress(sums=0, study=StudyEnd(result=ANY_REF, whole=ANY_REF, analyses=1, refused=0))
 REASON = "a reason that quotes a site"
@@ -97,7 +96,7 @@ class FullRun:
         self.objects[path, user] = await bus.objects.put(content.encode(), media_type=JSON_TYPE)
         return self.objects[path, user]
 
-    async def _filled(self, bus: Bus, value: M, prefix: str, user: str | None = None) -> M:
+    async def _filled[M: BaseModel](self, bus: Bus, value: M, prefix: str, user: str | None = None) -> M:
         changes: dict[str, object] = {}
         for name, info in type(value).model_fields.items():
             if Ref in _classes_in(info.annotation):

@@ -9,7 +9,6 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -18,7 +17,6 @@ from tests.broker.gateway.bare_sockets import UPGRADE, cut, cut_of, opened, sile
 from tests.broker.gateway.conftest import DEADLINE_S, Gateway, serving
 from tests.conftest import wait_for
 
-T = TypeVar("T")
 REQUEST_S = 0.5
 SOCKETS = 16
 REQUEST = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
@@ -109,7 +107,7 @@ def ask(peer: socket.socket, trusting: ssl.SSLContext, *requests: bytes) -> byte
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     tls = trusting.wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
 
-    def done(step: Callable[[], T]) -> T:
+    def done[T](step: Callable[[], T]) -> T:
         while True:
             try:
                 return step()

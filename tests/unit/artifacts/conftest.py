@@ -12,10 +12,10 @@ import torch
 from transformers import ViTConfig, ViTForImageClassification
 
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.engines import why_no_training_build
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.engine import NativeTrainer
+from fedbus.artifacts.ort_training.training_build import why_no_training_build
 from fedbus.artifacts.sources.image_classifier import ImageModel
 from tests.conftest import BuiltOnce
 

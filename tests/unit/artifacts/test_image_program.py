@@ -60,7 +60,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
             try:
                 image.save(path, name, exif=turned.tobytes())
                 decoding.open_upright(path)
-            except (OSError, ValueError, TypeError, KeyError, DeprecationWarning, ImageFileError):
+            except OSError, ValueError, TypeError, KeyError, DeprecationWarning, ImageFileError:
                 path.unlink(missing_ok=True)
     palette = picture(2).convert("P")
     palette.save(folder / "keyed.gif", transparency=palette.getpixel((5, 5)))

@@ -179,7 +179,7 @@ def test_images_are_pinned_and_the_broker_has_the_tested_version() -> None:
     bases = dict(re.findall(r"^ARG (\w+)=(\S+)$", DOCKERFILE, re.MULTILINE))
     assert set(re.findall(r"^FROM \$\{(\w+)\}", DOCKERFILE, re.MULTILINE)) == set(bases)
     assert re.fullmatch(r"python:3\.11-slim-bookworm", bases["PYTHON_BASE"])
-    assert re.fullmatch(r"node:24-bookworm-slim", bases["NODE_BASE"])
+    assert re.fullmatch(r"node:26-bookworm-slim", bases["NODE_BASE"])
 
 
 def test_compose_builds_existing_stages_without_root() -> None:

@@ -41,7 +41,7 @@ def test_every_import_in_the_manual_of_a_release_works(commit: str) -> None:
 def is_importable(name: str) -> bool:
     try:
         pkgutil.resolve_name(name)
-    except (AttributeError, ImportError):
+    except AttributeError, ImportError:
         return False
     return True
 

@@ -75,7 +75,7 @@ class Design(ABC):
     def __init__(self, formula: Formula, state: NoisyState) -> None:
         self.formula = formula
         *input_histograms, self._label_histogram = state.histograms
-        encodings = map(self._encoding, range(len(input_histograms)), formula.inputs, input_histograms)
+        encodings = map(self._encoding, range(len(input_histograms)), formula.inputs, input_histograms, strict=True)
         self._encodings = [encoding for encoding in encodings if encoding is not None]
         if not self._encodings:
             raise FitFailedError("no covariate stands out from the noise; use more rows, or a larger ε")
@@ -174,7 +174,8 @@ class Design(ABC):
         deviations[:, 0] = _INTERCEPT_PRIOR
         # The model measures a continuous outcome in units of ``reach`` standard deviations.
         unit = 1.0 if self.formula.label.levels else _CONTINUOUS_EFFECT / self.reach
-        return deviations.ravel() * (unit / self._scale)
+        scaled: Floats = deviations.ravel() * (unit / self._scale)
+        return scaled
 
     def to_basis(self, predictor: NoisyPredictor) -> Floats:
         """Return the matrix that turns the predictor's coefficients into those of ``basis``, in the label's unit.

@@ -161,7 +161,7 @@ def _rounded(knots: Floats) -> tuple[float, ...]:
 
 def shares_of(counts: Sequence[float]) -> Floats:
     """Return counts as shares of their sum."""
-    return np.array(counts) / math.fsum(counts)
+    return np.array(counts, np.float64) / math.fsum(counts)
 
 
 def ranks_of(histogram: Histogram) -> Floats:

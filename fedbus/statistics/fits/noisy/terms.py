@@ -107,7 +107,8 @@ def _waves(positions: Floats, count: int) -> Floats:
     cosines = [np.ones(len(positions)), 1 - 2 * smooth_step(positions)]
     while len(cosines) <= count:
         cosines.append(2 * cosines[1] * cosines[-1] - cosines[-2])
-    return np.array(cosines)[1 : count + 1] / np.arange(1, count + 1)[:, None]
+    damped: Floats = np.array(cosines)[1 : count + 1] / np.arange(1, count + 1)[:, None]
+    return damped
 
 
 def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> InputFeatures | None:

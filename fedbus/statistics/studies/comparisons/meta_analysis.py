@@ -62,7 +62,7 @@ class Pooling(Frozen):
             _, exponent = math.frexp(estimate.error)
             return np.array([1.0, round(exponent / _MAGNITUDE_BITS)])
         weight, value = self.weight_of(estimate), estimate.value / self.unit
-        return weight * np.array([1.0, value, value * value, weight])[: self.length]
+        return weight * np.array([1.0, value, value * value, weight], np.float64)[: self.length]
 
     def advanced(self, total: Floats, fewest_sites: int) -> Pooling:
         """Return the next state, with the same bits on every processor."""

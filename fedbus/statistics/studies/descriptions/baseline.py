@@ -103,7 +103,7 @@ class _BaselinePart(Part[BaselineState]):
             return np.concatenate([[self.ungrouped], self.table.ravel(), widened(rough)])
         if len(state.scales) != len(self.moments) or any(scale.unit <= 0 for scale in state.scales):
             raise ValueError("the scales do not fit the table")
-        return widened(np.ravel(list(map(SiteMoments.around, self.moments, state.scales))))
+        return widened(np.ravel(list(map(SiteMoments.around, self.moments, state.scales, strict=True))))
 
 
 def with_value_of(variable: PlanVariable) -> str:
@@ -212,7 +212,7 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
     def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield one summary for the small groups, and one for each variable with small cells."""
         sizes, blocks = self._unpacked(counts.astype(np.int64))
-        if is_small(sizes.sum(), minimum):
+        if is_small(int(sizes.sum()), minimum):
             yield SmallCount("", number_of(int(sizes.sum()), f"usable {unit}"))
             return
         if self.entry.by and (texts := list(self._small_counts("only", sizes, are_small(sizes, minimum), unit))):
@@ -248,13 +248,15 @@ class BaselineAnalysis(Analysis[BaselineEntry, BaselineState]):
         """Choose the scales after the first round, and solve for the moments after the second."""
         if state.counts:
             distances, squares = narrowed(total).reshape(-1, _SUMS_OF_MEAN).T.tolist()
-            moments = map(Moments.of, self._rows_of_means(np.array(state.counts)), state.scales, distances, squares)
+            moments = map(
+                Moments.of, self._rows_of_means(np.array(state.counts)), state.scales, distances, squares, strict=True
+            )
             return state.model_copy(update={"moments": tuple(moments)})
         ungrouped, of_table, of_means = np.split(total, [1, 1 + self.counts_length])
         counts = as_counts(of_table)
         self._check(counts)
         totals, norms = narrowed(of_means).reshape(-1, _SUMS_OF_MEAN).T.tolist()
-        scales = map(Scale.of, self._rows_of_means(counts), totals, norms)
+        scales = map(Scale.of, self._rows_of_means(counts), totals, norms, strict=True)
         return BaselineState(ungrouped=as_counts(ungrouped).item(), counts=counts.tolist(), scales=tuple(scales))
 
     def _check(self, counts: Integers) -> None:

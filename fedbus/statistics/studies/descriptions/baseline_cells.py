@@ -51,7 +51,7 @@ class BaselineCells:
         tables = self._tables(counts)
         *levels, missing = tables.transpose(1, 2, 0)
         filled = tables[:, :-1].sum(axis=1).T
-        lines = [list(map(self._with_percent, level, filled)) for level in levels]
+        lines = [list(map(self._with_percent, level, filled, strict=True)) for level in levels]
         lines.append(list(map(self._count, missing)))
         return list(map(self._line, lines))
 
@@ -74,7 +74,7 @@ class BaselineCells:
                 withheld.append(index)
         # The mean of all rows gives that of the withheld columns together.
         rest = Moments.pooled([columns[index] for index in withheld])
-        is_rest_safe = not withheld or (len(withheld) > 1 and self._is_safe(rest, unusual[withheld].sum()))
+        is_rest_safe = not withheld or (len(withheld) > 1 and self._is_safe(rest, int(unusual[withheld].sum())))
         if is_rest_safe and filled[-1].min() >= self._minimum:
             totals = [_reweighted(columns, rows) for rows in filled[:-1].T]
             cells[-1] = _with_mean(cells[-1], totals, is_exact=len(totals) == 1)

@@ -70,7 +70,7 @@ def survival_estimates(events: Integers, exposed: Floats) -> list[Estimate]:
     """Return one group's survival after each step, with Greenwood's error and the log-log interval."""
     survival = _survival(events, exposed)
     errors_of_log = np.sqrt(np.cumsum(shares(events, exposed * (exposed - events))))
-    return list(map(_estimate, survival, errors_of_log))
+    return list(map(_estimate, survival, errors_of_log, strict=True))
 
 
 def _estimate(survival: float, error_of_log: float) -> Estimate:

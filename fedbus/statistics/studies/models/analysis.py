@@ -91,7 +91,7 @@ class ModelAnalysis(Analysis[ModelEntry, ModelState]):
         """Return the length of the moments, or of the open variants' sums."""
         if state.pooled is None:
             return WIDTH * self._moments.length
-        return WIDTH * sum(map(Variant.length, self._layout_of(state.pooled).variants, state.variants))
+        return WIDTH * sum(map(Variant.length, self._layout_of(state.pooled).variants, state.variants, strict=True))
 
     def advanced(self, state: ModelState, total: Floats) -> ModelState:
         """Begin all variants after the moments, or take a step in each."""

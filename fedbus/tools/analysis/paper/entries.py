@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 from fedbus.data.wording import number_of
 from fedbus.statistics.studies.plan import Entry, PlanVariable
 from fedbus.statistics.studies.results import StudyResult
 
-EntryT = TypeVar("EntryT")
-ResultT = TypeVar("ResultT")
 _SUFFIXES = {"site_effects": ".by_site", "calibration": ".calibration"}
 
 
-def finished(study: StudyResult, entries: type[EntryT], results: type[ResultT]) -> Iterator[tuple[EntryT, ResultT]]:
+def finished[EntryT, ResultT](
+    study: StudyResult, entries: type[EntryT], results: type[ResultT]
+) -> Iterator[tuple[EntryT, ResultT]]:
     """Yield the entries of one kind that have a result, each with it."""
     for entry, result in zip(study.plan.entries, study.results, strict=True):
         if isinstance(entry, entries) and isinstance(result, results):

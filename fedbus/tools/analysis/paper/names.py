@@ -34,7 +34,7 @@ _AND = " and "
 
 def with_readable_names(study: StudyResult) -> StudyResult:
     """Return a study whose results name their groups in words. Its plan is unchanged."""
-    return study.model_copy(update={"results": tuple(map(_renamed, study.plan.entries, study.results))})
+    return study.model_copy(update={"results": tuple(map(_renamed, study.plan.entries, study.results, strict=False))})
 
 
 def level_names(variable: PlanVariable) -> _Names:

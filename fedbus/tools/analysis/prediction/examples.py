@@ -36,7 +36,7 @@ class NewExamples(NamedTuple):
 
     unit: str
     total: int
-    examples: Generator[Example, None, None]
+    examples: Generator[Example]
 
 
 def table_rows(numbers: Sequence[int], examples: Iterable[Example]) -> NewExamples:
@@ -45,7 +45,7 @@ def table_rows(numbers: Sequence[int], examples: Iterable[Example]) -> NewExampl
     filled = set(numbers)
     remaining = iter(examples)
 
-    def rows() -> Generator[Example, None, None]:
+    def rows() -> Generator[Example]:
         for number in all_numbers:
             yield next(remaining) if number in filled else Example(str(number), problem="it is empty")
 

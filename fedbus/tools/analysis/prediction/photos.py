@@ -47,7 +47,7 @@ def new_photos(files: Sequence[ImageSource], graph: Path, model: ImageSpec, note
             return Example(file.name, problem=error.message)
         return Example(file.name, to_pixel_values(image[None], normalised)[0])
 
-    def examples() -> Generator[Example, None, None]:
+    def examples() -> Generator[Example]:
         with reading_ahead(read, files, target) as results:
             for file, example in zip(files, results, strict=True):
                 yield example or read(file)

@@ -63,7 +63,7 @@ def new_rows(source: Path, graph: Path, note: Note, *, keeps_missing: bool) -> N
         return Example(str(number), row, f"no value in the column {value_names[is_missing.argmax()]}")
 
     numbers = table.row_numbers.tolist()
-    return table_rows(numbers, map(example_of, numbers, values, problems))
+    return table_rows(numbers, map(example_of, numbers, values, problems, strict=True))
 
 
 def _schema_in(path: Path) -> tuple[TableSchema, Scaling | None]:

@@ -57,9 +57,7 @@ def _tokenizer(graph: Path, model: TextClassifierSpec) -> Tokenizer:
     return open_tokenizer(file if file.exists() else None)
 
 
-def _tokenised(
-    texts: Iterable[_Text], tokenizer: Tokenizer, model: TextClassifierSpec
-) -> Generator[Example, None, None]:
+def _tokenised(texts: Iterable[_Text], tokenizer: Tokenizer, model: TextClassifierSpec) -> Generator[Example]:
     task_type = TextClassification(model)
     for name, text, problem in texts:
         if problem or not text.strip():

@@ -89,7 +89,7 @@ class DryRun(Driver):
                 return result.numbers() == self.result.numbers()
             if recorded.study and isinstance(self.result, StudyResult):
                 return await self._agrees_with_study(recorded.study, self.result)
-        except (FedbusError, ValueError):
+        except FedbusError, ValueError:
             return False
         return recorded == made
 

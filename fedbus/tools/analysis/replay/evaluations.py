@@ -156,7 +156,7 @@ class EvaluatorReplay:
             # Here, ``fit`` is the goodness of fit of a regression: R² and the mean absolute error.
             scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)
         # The condition also holds for the empty list of an older evaluator that recorded no AUC.
-        if all(map(_is_close_auc, scores.by_class.auc, recorded.by_class.auc)):
+        if all(map(_is_close_auc, scores.by_class.auc, recorded.by_class.auc, strict=False)):
             by_class = scores.by_class.model_copy(update={"auc": recorded.by_class.auc})
             scores = dataclasses.replace(scores, by_class=by_class)
         return scores
@@ -180,7 +180,9 @@ def _measures_to_expect(replayed: ClassMeasures | None, recorded: ClassMeasures 
     """Return the replayed measures of each class on the report half, with the recorded AUCs if these are close."""
     if replayed is None or recorded is None:
         return recorded
-    is_close = len(replayed.auc) == len(recorded.auc) and all(map(_is_close_auc, replayed.auc, recorded.auc))
+    is_close = len(replayed.auc) == len(recorded.auc) and all(
+        map(_is_close_auc, replayed.auc, recorded.auc, strict=False)
+    )
     return replayed._replace(auc=recorded.auc) if is_close else replayed
 
 

@@ -93,7 +93,7 @@ class PoolingReplay:
         if data.sums is not None:
             try:
                 sums = UserSums.model_validate_json(await self._objects.get(data.sums))
-            except (ObjectMissingError, ObjectCorruptError, ValueError):
+            except ObjectMissingError, ObjectCorruptError, ValueError:
                 return "nothing: its sums are missing or damaged"
             if not fits_classes(sums, scored_classes(config.kind, self._classes)):
                 return "nothing: its sums have other classes than the run"

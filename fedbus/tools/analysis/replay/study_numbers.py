@@ -27,7 +27,7 @@ def _agree(first: Any, second: Any) -> bool:
             keys = (first.keys() | second.keys()) - _WORDING
             return all(_agree(first.get(key), second.get(key)) for key in keys)
         case list(), list():
-            return len(first) == len(second) and all(map(_agree, first, second))
+            return len(first) == len(second) and all(map(_agree, first, second, strict=True))
         case float(), float():
             return math.isclose(first, second, rel_tol=_RELATIVE_TOLERANCE, abs_tol=_ABSOLUTE_TOLERANCE)
     return bool(first == second)

@@ -106,7 +106,7 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     had_data = (demo.out / DATA_FOLDER).exists()
     try:
         yield demo
-    except (typer.Exit, KeyboardInterrupt, OutputTakenError):
+    except typer.Exit, KeyboardInterrupt, OutputTakenError:
         raise
     except BaseException:
         if not had_data:
@@ -158,7 +158,7 @@ def _unfinished_demo(out: Path) -> _Demo | None:
     """Return the demo whose state is in a folder, if it has one."""
     try:
         return _Demo.model_validate_json((out / STATE_FOLDER / _COMMAND).read_bytes())
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         return None
 
 

@@ -200,7 +200,7 @@ async def reach(find: Callable[[], InstanceInfo], *, max_refusals: int = 1) -> I
 async def _accepts_clients(target: InstanceInfo) -> bool:
     try:
         await check_reachable(address_of(target))
-    except (GatewayRefusedError, OSError, TimeoutError, ProtocolError, websockets.WebSocketException):
+    except GatewayRefusedError, OSError, TimeoutError, ProtocolError, websockets.WebSocketException:
         return False
     return True
 

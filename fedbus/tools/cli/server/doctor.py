@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import importlib
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -88,9 +89,7 @@ def lines_about(finding: CheckResult) -> Iterator[str]:
 
 def examine() -> Iterator[CheckResult]:
     """Check this machine, and yield the result of each check."""
-    version = ".".join(map(str, sys.version_info[:3]))
-    fits = (3, 11) <= sys.version_info[:2] <= (3, 14)
-    yield CheckResult("Python 3.11 to 3.14", fits, version, "apt-get install -y python3")
+    yield CheckResult("Python", True, platform.python_version())
     yield _imported("onnxruntime.capi._pybind_state", "for native clients and evaluation", repair_command())
     yield from _several_builds()
     yield _checked("native engine", _engine)
@@ -192,7 +191,7 @@ def _imported(module: str, purpose: str, advice: str, *, needed: bool = True) ->
 
 
 def _node(*, needed: bool) -> CheckResult:
-    advice = "Node 22.12 or later (or 20.x from 20.19) is needed only to build the dashboard: make setup installs it"
+    advice = "Node 26 or later is needed only to build the dashboard: make setup installs it"
     node = shutil.which("node")
     if node is None:
         return CheckResult("Node", False, "no node on PATH", advice, needed)
@@ -201,13 +200,9 @@ def _node(*, needed: bool) -> CheckResult:
 
 
 def can_build_page(version: str) -> bool:
-    """Return whether this version of Node, such as ``v22.12.0``, can run Vite, which builds the dashboard.
-
-    The versions are those of ``engines`` in browser_client/package.json.
-    """
-    match = re.match(r"v(\d+)\.(\d+)\.", version)
-    release = (int(match[1]), int(match[2])) if match else (0, 0)
-    return (20, 19) <= release < (21, 0) or release >= (22, 12)
+    """Return whether this version of Node, such as ``v26.1.0``, fits ``engines`` in browser_client/package.json."""
+    match = re.match(r"v(\d+)\.", version)
+    return match is not None and int(match[1]) >= 26
 
 
 def _proxies() -> Iterator[CheckResult]:

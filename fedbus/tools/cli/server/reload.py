@@ -63,7 +63,7 @@ def agents_to_restart(changed: Iterable[Path]) -> list[str]:
 async def _build_dashboard() -> None:
     npm = shutil.which("npm")
     if npm is None:
-        log.warning("the dashboard changed, but npm is missing to build it: install Node 22.12 or later")
+        log.warning("the dashboard changed, but npm is missing to build it: install Node 26 or later")
         return
     process = await asyncio.create_subprocess_exec(
         npm, "run", "build", cwd=DASHBOARD_FOLDER, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE

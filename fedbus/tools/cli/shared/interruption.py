@@ -7,14 +7,13 @@ import signal
 import threading
 from collections.abc import Coroutine
 from types import FrameType, TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 INTERRUPTED = 130
 """Exit status of a command that the operator interrupted, as shells report SIGINT."""
-T = TypeVar("T")
 
 
-async def until_interrupted(work: Coroutine[Any, Any, T]) -> T | None:
+async def until_interrupted[T](work: Coroutine[Any, Any, T]) -> T | None:
     """Run ``work`` and return its result. On SIGINT or SIGTERM, cancel it and return ``None``."""
     loop = asyncio.get_running_loop()
     running = asyncio.create_task(work)

@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from types import GenericAlias
-from typing import Annotated, Any, TypeVar, get_args, get_origin
+from typing import Annotated, Any, get_args, get_origin
 
 import typer
 
@@ -16,7 +16,6 @@ from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.bus.schemas.values import MAX_USERS
 
-C = TypeVar("C", bound=Callable[..., Any])
 _FOR_COMMANDS: Mapping[str, Mapping[str, Any]] = {
     # The declared limit is higher, for users without examples, which only the Python API can simulate.
     "users": {"limits": {"ge": 1, "le": MAX_USERS}},
@@ -32,7 +31,7 @@ _FOR_COMMANDS: Mapping[str, Mapping[str, Any]] = {
 """How the options of some settings differ from their declarations, by path."""
 
 
-def with_settings(
+def with_settings[C: Callable[..., Any]](
     *, without: Collection[str] = (), has_sites: bool = False, has_code: bool = False, **changes: Mapping[str, Any]
 ) -> Callable[[C], C]:
     """Give a command an option for each setting of a run. It receives them as ``**options``, for ``given_settings``.

@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import typer
 
@@ -33,7 +33,6 @@ from fedbus.tools.run_control.data_findings import without_copies
 from fedbus.tools.run_control.prepared_data import PreparedData
 from fedbus.tools.starting.listener import PreparationListener
 
-T = TypeVar("T")
 _BY_HAND_ADVICE = f"add the option to the following command, and then use `sources.data=DIR/{USERS}`:"
 
 
@@ -94,7 +93,7 @@ class TerminalListener(PreparationListener):
             self.note(f"To {'settle a warning' if has_options else 'change the test set'}, {_BY_HAND_ADVICE}")
             self.note(f"  {_command_by_hand(preparation)}")
 
-    def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
+    def run_labeller[T](self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
         """Run ``work``, which labels the held-out examples and reports (done, total) to a bar. Exit after Ctrl-C."""
         # An image classifier may have to be downloaded first.
         with progress_of_steps(at_first="starting the labeller") as show:

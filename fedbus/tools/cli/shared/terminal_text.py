@@ -6,9 +6,7 @@ Widths are in characters. ``plain`` means that the terminal has no block charact
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeVar
 
-T = TypeVar("T")
 LEVELS, PLAIN_LEVELS = "▁▂▃▄▅▆▇█", "_.-=*#"
 """Characters of a chart, and those for a terminal without block characters."""
 
@@ -49,7 +47,7 @@ def cells(counts: Mapping[str, int], width: int) -> dict[str, int]:
     return sizes
 
 
-def packed(entries: Iterable[tuple[int, T]], width: int, gap: int) -> list[list[T]]:
+def packed[T](entries: Iterable[tuple[int, T]], width: int, gap: int) -> list[list[T]]:
     """Wrap pairs of length and entry into lines, in their order, with ``gap`` characters between two entries."""
     lines: list[list[T]] = []
     # Begin as if a line were full, so that the first entry opens one.

@@ -10,14 +10,13 @@ import contextlib
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import typer
 from typer.main import get_command
 
 from fedbus.data.encodings import decode
 
-C = TypeVar("C", bound=Callable[..., Any])
 MAX_TOKEN_BYTES = 256
 """Longest token that the gateway reads."""
 MAX_FILE_BYTES = 4096
@@ -27,7 +26,7 @@ given_login: ContextVar[tuple[str, str]] = ContextVar("given_login", default=(""
 """The gateway and the token that a researcher has given to the running command as options."""
 
 
-def for_researchers(command: C) -> C:
+def for_researchers[C: Callable[..., Any]](command: C) -> C:
     """Give a command ``--gateway`` and ``--token``. It has to connect with ``bus_commands.reached``."""
     vars(command)["is_for_researchers"] = True
     return command

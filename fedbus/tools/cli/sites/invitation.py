@@ -21,11 +21,10 @@ from fedbus.tools.cli.shared.console import errors
 REPLY_S = 10.0
 """Seconds to wait for the gateway, which may have to pack the wheel first."""
 _BEFORE_INSTALLING = """\
-# You need Python 3.11 to 3.14. Create an environment in a new folder, and activate it in each terminal:
-#   Linux, macOS:            python3 -m venv .venv && . .venv/bin/activate
+# You need Python 3.14. Create an environment in a new folder, and activate it in each terminal:
+#   Linux, macOS:            python3.14 -m venv .venv && . .venv/bin/activate
 #   Windows PowerShell:      py -3.14 -m venv .venv; $env:Path = "$PWD\\.venv\\Scripts;$env:Path"
 #   Windows Command Prompt:  py -3.14 -m venv .venv && .venv\\Scripts\\activate
-# On Windows, put your version in place of 3.14 (py --list). If python3 is too old or new, write python3.14 or the like.
 # Install fedbus. Keep [tables] for CSV or Excel, or write [spss-stata-sas], [parquet], [photos] or [texts].
 # Leave it out if only your own code can read your data.
 # This program comes from the coordinator, and can read your data."""
@@ -71,7 +70,7 @@ async def _offered_wheel() -> SiteWheelInfo | None:
     try:
         async with asyncio.timeout(REPLY_S), http_client(Address(url, authority=ClientSettings().ca)) as http:
             return SiteWheelInfo.model_validate_json(await GatewayConnection(http).get(SITE_WHEEL_PATH, {}))
-    except (FedbusError, TimeoutError, ValueError, httpx2.InvalidURL):
+    except FedbusError, TimeoutError, ValueError, httpx2.InvalidURL:
         return None
 
 

@@ -60,7 +60,7 @@ async def obstacles_at_gateway(bus: GatewayBus, view: RunView) -> list[Obstacle]
             if quiet_s >= QUIET_S and not any(obstacle.is_fault for obstacle in obstacles):
                 obstacles += await site_obstacles(bus, view)
             return obstacles
-    except (GatewayUnreachableError, TimeoutError):
+    except GatewayUnreachableError, TimeoutError:
         return [advice.NO_GATEWAY]
 
 

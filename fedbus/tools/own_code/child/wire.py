@@ -111,7 +111,7 @@ class Wire:
             self._check()
             try:
                 count = transfer(rest)
-            except socket.timeout:  # noqa: UP041 (it is not a TimeoutError in Python 3.9)
+            except socket.timeout:
                 continue
             if not count:
                 raise ConnectionResetError

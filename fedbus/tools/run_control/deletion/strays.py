@@ -34,7 +34,7 @@ async def is_summary(objects: ObjectStore, ref: Ref) -> bool:
         return False
     try:
         content = json.loads(await objects.get(ref))
-    except (ObjectMissingError, ObjectCorruptError, ValueError, RecursionError):
+    except ObjectMissingError, ObjectCorruptError, ValueError, RecursionError:
         return False
     return isinstance(content, dict) and content.keys() >= _KEYS_OF_A_SUMMARY
 

@@ -19,7 +19,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from uuid import uuid4
 from weakref import WeakValueDictionary
 
@@ -32,7 +32,6 @@ from fedbus.tools.simulation.cluster import worker as remote
 from fedbus.tools.simulation.cluster.bundles import Bundles, ClusterError
 from fedbus.tools.simulation.processes import WorkerFailedError
 
-T = TypeVar("T")
 log = logging.getLogger(__name__)
 TRIES = 3
 """Most starts of a job whose worker or process dies. A job's own error ends it, unless it is a ``_Lack``."""
@@ -114,7 +113,7 @@ async def _greet(distributed: Any, address: str) -> None:
         async with asyncio.timeout(CONNECT_S):
             connection = await distributed.comm.connect(address, timeout=CONNECT_S, **security)
             connection.abort()
-    except (TimeoutError, MemoryError):
+    except TimeoutError, MemoryError:
         # Dask takes the first bytes of another protocol for the size of a message.
         raise OSError("no scheduler answers there") from None
 
@@ -197,7 +196,7 @@ class Cluster:
         """
         return self._begin(self._repeat(job, bundles, str(device).startswith("cuda"), watch))
 
-    def _begin(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def _begin[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Start a coroutine in the thread of Dask's client, and keep its future so that ``close`` can cancel it."""
         future = asyncio.run_coroutine_threadsafe(work, self._client.loop.asyncio_loop)
         self._unfinished.add(future)

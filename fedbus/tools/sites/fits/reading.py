@@ -251,7 +251,7 @@ def _persons_by_text(texts: Sequence[str], persons: Persons) -> Counter[str]:
 def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, formula: Formula, note: Note) -> ReadRows:
     """Restore the rows of ``fedbus data prepare``, which no longer has the original cells."""
     encoder = Encoder(setup, run, division.source, note)
-    parts = [*map(encoder.examples, division.parts(), division.persons())]
+    parts = [*map(encoder.examples, division.parts(), division.persons(), strict=True)]
     prepared = PreparedRows(run.dataset)
     labels = as_classes([entry.label or "" for part in parts for entry in part.entries], run.dataset.classes)
     index_of = {name: index for index, name in enumerate(dict.fromkeys([*run.dataset.classes, *labels]))}

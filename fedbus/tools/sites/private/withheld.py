@@ -68,6 +68,6 @@ def _read(path: Path) -> dict[str, str]:
         return _KINDS.validate_json(path.read_bytes())
     except FileNotFoundError:
         return {}
-    except (ValidationError, OSError):
+    except ValidationError, OSError:
         hint = "restore it, or delete it; the site then judges its columns again"
         raise WrongUsageError(f"cannot read {path.absolute()}", hint=hint) from None

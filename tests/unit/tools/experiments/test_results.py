@@ -215,7 +215,7 @@ def test_a_narrow_terminal_shows_each_cell_whole(monkeypatch: pytest.MonkeyPatch
 
 def test_a_cross_validation_writes_all_held_out_users_and_replaces_its_tables(tmp_path: Path):
     made = results([0.6, 0.8], seeds=2)
-    folds = FoldResults(list(map(Fold, made.sweep.runs, [("a", "b", "c"), ("d",)])), made.scores)
+    folds = FoldResults(list(map(Fold, made.sweep.runs, [("a", "b", "c"), ("d",)], strict=True)), made.scores)
     for _ in range(2):
         write_files(tmp_path, folds.text_table(), results=folds.table())
     assert '"a, b, c"' in (tmp_path / "results.csv").read_text()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 import pytest
 
@@ -27,7 +26,6 @@ DEADLINE_S = 60.0
 SIZE = 16
 METRICS = UpdateMetrics(predictions=(0, 0), examples=2, mismatched_images=2, trained_images=14)
 LIMITS = Limits(lease_s=30.0, max_spool_bytes=2 * SIZE)
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -64,7 +62,7 @@ class Driver:
             found.append(effect)
         return found
 
-    def only(self, kind: type[T]) -> T:
+    def only[T](self, kind: type[T]) -> T:
         """Return the single effect of this kind since the last call."""
         (found,) = [effect for effect in self.effects() if isinstance(effect, kind)]
         return found

@@ -1,0 +1,17 @@
+"""Find the environment of onnxruntime's training build, which has no wheel for the Python of fedbus (ADR 36)."""
+
+import shlex
+import sys
+from pathlib import Path
+
+PACKAGE = "onnxruntime-training-cpu"
+ENVIRONMENT = Path(sys.prefix) / "ort-training"
+
+
+def why_no_training_build() -> str | None:
+    """Return why the training build is not available and how to get it, or None if it is available."""
+    if (ENVIRONMENT / "bin/python").is_file() and any(ENVIRONMENT.glob("lib/*/site-packages/onnxruntime/training")):
+        return None
+    create = shlex.join(["python3.12", "-m", "venv", str(ENVIRONMENT)])
+    install = shlex.join([str(ENVIRONMENT / "bin/pip"), "install", "--no-deps", "numpy", PACKAGE])
+    return f"{PACKAGE} is not installed; it needs Python 3.11 or 3.12 on x86-64 Linux: {create} && {install}"
