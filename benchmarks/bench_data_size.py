@@ -36,7 +36,7 @@ def table(size: int, folder: Path) -> Callable[[], object]:
     draw = np.random.default_rng(0)
     numbers = draw.normal(50, 20, (size, 7)).round(2).astype(str)
     words = np.array(["clerk", "nurse", "baker"])[draw.integers(0, 3, size)]
-    days = (np.datetime64("2020-01-01") + draw.integers(0, 2_000, size)).astype(str)
+    days = (np.datetime64("2020-01-01") + draw.integers(0, 2_000, size).astype("timedelta64[D]")).astype(str)
     labels = np.array(["ill", "well"])[draw.integers(0, 2, size)]
     rows = np.column_stack([numbers, words, days, labels])
     header = ",".join([*(f"value {name}" for name in "abcdefg"), "job", "since", "label"])

@@ -179,7 +179,7 @@ class Client:
         while True:
             began = time.monotonic()
             try:
-                await self._connect()
+                await self._keep_connection()
             except (OSError, TimeoutError, websockets.WebSocketException) as error:
                 self._reminder.waits(
                     f"no gateway at {without_login(self._url)}: {why_unreachable(error)}{TRYING_AGAIN}"
@@ -197,6 +197,16 @@ class Client:
             # A random part, so that many clients do not reconnect at the same moment.
             await asyncio.sleep(pause * random.uniform(0.5, 1.0))
             pause = min(LAST_PAUSE_S, pause * 2)
+
+    async def _keep_connection(self) -> None:
+        """Keep one connection in a separate task, so that an error while it closes cannot replace a cancellation."""
+        connection = asyncio.create_task(self._connect())
+        try:
+            await asyncio.wait([connection])
+        finally:
+            connection.cancel()
+            await asyncio.gather(connection, return_exceptions=True)
+        connection.result()
 
     async def _connect(self) -> None:
         async with open_socket(self._url, self._tls) as socket:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import sqlite3
 import threading
+import weakref
 from pathlib import Path
 
 from fedbus.agents.runtime.machine import cache_folder
@@ -45,6 +46,7 @@ class SharedFeatures:
                 "results of the frozen backbone are kept in memory only, because %s cannot be used: %s", path, error
             )
             self._database = _opened(":memory:")
+        weakref.finalize(self, self._database.close)
 
     def find(self, key: bytes) -> bytes | None:
         """Return what is stored under a key, or None."""
@@ -87,8 +89,12 @@ def shared_features() -> SharedFeatures:
 def _opened(path: str) -> sqlite3.Connection:
     # Without transactions, other processes rarely wait.
     database = sqlite3.connect(path, timeout=_WAIT_S, check_same_thread=False, isolation_level=None)
-    database.execute("PRAGMA journal_mode=WAL")
-    # After a power failure, results may be missing. They are then computed again.
-    database.execute("PRAGMA synchronous=OFF")
-    database.execute(_SCHEMA)
+    try:
+        database.execute("PRAGMA journal_mode=WAL")
+        # After a power failure, results may be missing. They are then computed again.
+        database.execute("PRAGMA synchronous=OFF")
+        database.execute(_SCHEMA)
+    except sqlite3.Error:
+        database.close()
+        raise
     return database

@@ -132,7 +132,7 @@ def have_short_year(cells: Cells | NDArray[Any]) -> NDArray[np.bool]:
 
 def in_century_until(days: NDArray[np.float64], last: str) -> NDArray[np.float64]:
     """Move dates by whole centuries, into the 100 years that end with the day `last`."""
-    end = np.datetime64(last, "D") + 1
+    end = np.datetime64(last, "D") + np.timedelta64(1, "D")
     months_to_end = end.astype("datetime64[M]") - days_as_dates(np.nan_to_num(days)).astype("datetime64[M]")
     centuries = months_to_end.astype(np.int64) // _CENTURY_MONTHS
     # Within the last month, the day decides.

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import warnings
+
 import numpy as np
 
 from fedbus.agents.core.strategies.accumulators import RunningMean
@@ -50,4 +52,5 @@ class Faulty(Strategy[RunningMean]):
             case "nan" | "inf":
                 step.model[-1] = float(self.fault)
             case "shape":
-                step.model.shape = (1, len(step.model))
+                with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+                    step.model.shape = (1, len(step.model))

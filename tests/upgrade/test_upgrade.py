@@ -18,8 +18,8 @@ from tests.commands.conftest import shell as shell
 from tests.conftest import BuiltOnce
 from tests.installed.wheel import current_wheel
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
-from tests.upgrade.installing import install, installed
-from tests.upgrade.releases import COMMITS, EARLY, TODAY, WITH_STORED_DATA, Version, released
+from tests.upgrade.installing import installed, installed_wheel
+from tests.upgrade.releases import COMMITS, TODAY, WITH_STORED_DATA, Version, released
 
 pytestmark = pytest.mark.upgrade
 CLASSES = ["t-shirt", "trouser", "pullover", "dress", "coat", "sandal", "shirt", "sneaker", "bag", "boot"]
@@ -65,7 +65,9 @@ def server() -> Iterator[LabelServer]:
 async def test_the_current_version_continues_the_runs_of_a_released_one(
     commit: str, shell: Shell, server: LabelServer, built_once: BuiltOnce
 ) -> None:
-    user = User(shell, released(commit, built_once), server)
+    # The first commit trains only with onnxruntime's training build, which today's Python cannot load.
+    version = installed(commit, built_once) if commit == COMMITS[0] else released(commit, built_once)
+    user = User(shell, version, server)
     left = await leave(user, server)
     user.version = TODAY
     await go_on(user, left, server)
@@ -77,15 +79,12 @@ async def test_the_current_version_continues_the_runs_of_a_released_one(
 async def test_pip_upgrades_a_released_version(
     commit: str, shell: Shell, server: LabelServer, tmp_path_factory: pytest.TempPathFactory, built_once: BuiltOnce
 ) -> None:
-    folder = tmp_path_factory.mktemp(commit)
-    version = installed(commit, folder)
-    user = User(shell, version if commit in EARLY else version.forking(), server)
+    user = User(shell, installed(commit, built_once), server)
     left = await leave(user, server)
     wheel = current_wheel(built_once)
-    install(version, wheel)
-    user.version = version
+    user.version = installed_wheel(wheel, tmp_path_factory.mktemp(commit))
     assert f"fedbus {wheel.name.split('-')[1]}" in await user.run("--version")
-    user.version = version.forking()
+    user.version = user.version.forking()
     await go_on(user, left, server)
     await user.run("record", "open", "-o", "open.jsonl.gz")
     assert "identical to the recorded one" in await user.run("replay", "open.jsonl.gz")

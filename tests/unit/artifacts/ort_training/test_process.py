@@ -19,7 +19,7 @@ def test_a_missing_build_is_refused_with_the_commands_that_install_it(tmp_path, 
 @needs_ort_training
 def test_the_process_answers_again_after_a_failure(tmp_path):
     process = TrainingProcess()
-    with pytest.raises(RuntimeError, match="missing"):
+    with pytest.raises(RuntimeError, match="INVALID_ARGUMENT"):
         process.call(TrainingBuild.open_model, "training", "eval", str(tmp_path / "missing"), threads=1)
     process.call(TrainingBuild.save_checkpoint, [], [], str(tmp_path / "checkpoint"))
     assert (tmp_path / "checkpoint").is_file()

@@ -39,7 +39,7 @@ def test_the_wheel_has_valid_metadata_a_licence_the_services_and_the_manual() ->
     info = root / f"fedbus_site-{wheel.version}.dist-info"
     metadata = Metadata.from_email((info / "METADATA").read_bytes())
     assert {"tables", "photos", "texts"} <= set(metadata.provides_extra)
-    assert Requirement("numpy>=2.0") in metadata.requires_dist
+    assert Requirement("numpy>=2.3.2") in metadata.requires_dist
     assert b"MIT" in (info / "licenses/LICENSE").read_bytes()
     assert (root / "fedbus/services/fedbus-site.service").exists()
     assert (root / "fedbus/tools/analysis/paper/style.css").exists()
