@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import os
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -35,9 +36,15 @@ def temporary_folder(purpose: str, parent: Path | None = None) -> Iterator[Path]
             except FileNotFoundError:
                 continue
             if is_locked and folder.exists():
-                stack.callback(shutil.rmtree, folder, ignore_errors=True)
+                stack.callback(_delete, folder, creator=os.getpid())
                 yield folder
                 return
+
+
+def _delete(folder: Path, *, creator: int) -> None:
+    # A forked process also ends the block, as soon as it frees its copy. Its parent still needs the folder.
+    if os.getpid() == creator:
+        shutil.rmtree(folder, ignore_errors=True)
 
 
 def remove_left_behind(parent: Path | None = None) -> int:
@@ -65,11 +72,12 @@ def _locked(folder: Path, *, required: bool = False) -> Iterator[bool]:
     the cleanup does not delete folders that are still in use.
     """
     is_locked = False
+    holder = os.getpid()
     try:
         with locked_folder(folder, required=required) as is_locked:
             yield is_locked
     finally:
         # Whoever gets the lock deletes the folder. On Windows, the lock keeps the empty folder alive until here.
-        if is_locked:
+        if is_locked and os.getpid() == holder:
             with contextlib.suppress(OSError):
                 folder.rmdir()

@@ -6,6 +6,7 @@ range to `read_image`.
 
 from __future__ import annotations
 
+import threading
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -47,6 +48,7 @@ _EXTERNAL_FORMATS = {"EPS"}
 """Formats for which Pillow starts an external program."""
 _BLOCK_ROWS = 256
 """Rows that are scaled at once, which bounds the memory for floating-point copies."""
+_LIMIT_LOCK = threading.Lock()
 NO_MEASUREMENT = 1e30
 """Larger values mark pixels without a measurement, such as -3.4e38 in images of the earth."""
 
@@ -181,15 +183,26 @@ def _open(source: Path | IO[bytes]) -> Image.Image:
     try:
         return Image.open(source, formats=_formats_for(source))
     except Image.DecompressionBombError:
-        # Pillow rejects all images of this size. Open JPEG files without its check.
+        # Pillow rejects all images of this size.
         if not isinstance(source, Path):
             source.seek(0)
         try:
-            return JpegImageFile(source)
+            return _open_large_jpeg(source)
         except SyntaxError:
             # This is how Pillow reports that the file is no JPEG. Raise the first error then.
             pass
         raise
+
+
+def _open_large_jpeg(source: Path | IO[bytes]) -> Image.Image:
+    """Read the header of a JPEG file without Pillow's limit, which is one setting for the whole process."""
+    with _LIMIT_LOCK:
+        limit = Image.MAX_IMAGE_PIXELS
+        Image.MAX_IMAGE_PIXELS = None
+        try:
+            return JpegImageFile(source)
+        finally:
+            Image.MAX_IMAGE_PIXELS = limit
 
 
 def _formats_for(source: Path | IO[bytes]) -> tuple[str, ...]:

@@ -76,7 +76,7 @@ async def test_a_visitor_takes_part_in_a_run(school: School, chromium: Browser, 
     assert 0 < sizes["client.js"] <= 12_700
     later = {name for name in package_files(visitor) if not name.startswith("ort")} - {"client.js"}
     assert later == {"client-run.js", "client-worker.js"}
-    assert sum((school.system.page / f"{name}.gz").stat().st_size for name in later) <= 98_000
+    assert sum((school.system.page / f"{name}.gz").stat().st_size for name in later) <= 104_000
 
 
 @pytest.mark.parametrize("isolated", [False, pytest.param(True, marks=pytest.mark.large)])

@@ -178,7 +178,7 @@ def test_images_are_pinned_and_the_broker_has_the_tested_version() -> None:
     assert {SERVICES[name]["image"] for name in BROKER} == {f"nats:{version}-alpine"}
     bases = dict(re.findall(r"^ARG (\w+)=(\S+)$", DOCKERFILE, re.MULTILINE))
     assert set(re.findall(r"^FROM \$\{(\w+)\}", DOCKERFILE, re.MULTILINE)) == set(bases)
-    assert re.fullmatch(r"python:3\.11-slim-bookworm", bases["PYTHON_BASE"])
+    assert re.fullmatch(r"python:3\.14-slim-bookworm", bases["PYTHON_BASE"])
     assert re.fullmatch(r"node:26-bookworm-slim", bases["NODE_BASE"])
 
 

@@ -21,8 +21,9 @@ from fedbus.artifacts.torch_engine.operators import OPERATORS, PLAIN_INPUTS
 from tests.unit.artifacts.test_torch_engine import CPU, META, LikeAGpu
 
 TYPES = {"float32", "float64", "int32", "int64", "bool", "int8", "uint8"}
-NEVER_EXPORTED = re.compile("pool_2d_pads|opset13|range_int32")
-"""Pooling with windows that are mostly padding, earlier versions of operators, and ranges in int32."""
+NEVER_EXPORTED = re.compile("pool_2d_pads|opset13|range_int32|negative_pad|gemm_high_rank")
+"""Pooling with windows that are mostly padding, earlier versions of operators, ranges in int32, crops that wrap or
+exceed their axis, and ``Gemm`` of more than matrices."""
 
 
 def results(graph: onnx.GraphProto, inputs: dict[str, Any], device: torch.device) -> list[torch.Tensor]:

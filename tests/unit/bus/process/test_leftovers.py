@@ -76,3 +76,22 @@ def test_an_atomic_write_leaves_no_temporary_file(tmp_path: Path) -> None:
     write_atomically(tmp_path / "a", b"1")
     write_private(tmp_path / "b", "2")
     assert sorted(path.name for path in tmp_path.iterdir()) == ["a", "b"]
+
+
+FORKING = """
+import atexit, contextlib, multiprocessing
+from fedbus.bus.process.temporary_folders import temporary_folder
+stack = contextlib.ExitStack()
+atexit.register(stack.close)
+folder = stack.enter_context(temporary_folder("test"))
+del stack
+child = multiprocessing.get_context("fork").Process(target=int)
+child.start()
+child.join()
+print(folder.exists())
+"""
+
+
+def test_a_forked_process_leaves_the_folder_of_its_parent(temporary: Path) -> None:
+    assert subprocess.check_output([sys.executable, "-c", FORKING], text=True) == "True\n"
+    assert list(temporary.iterdir()) == []

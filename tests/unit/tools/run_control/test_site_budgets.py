@@ -69,9 +69,9 @@ def test_printed_commands_leave_budget_for_one_further_study() -> None:
 
 
 def test_a_cancelled_run_frees_what_its_later_rounds_would_spend() -> None:
-    freed = unspent_cost(fit(row_epsilon=2.82).config, rounds=1)
+    freed = unspent_cost(fit(row_epsilon=2.82).config, rounds=3)
     # The site may not have stated its reservation yet.
-    assert suggested_epsilon(bern_with(0), freed=freed) == 1.89
+    assert suggested_epsilon(bern_with(0), freed=freed) == 1.84
     assert suggested_epsilon(bern_with(2.82), freed=freed) == 1.91
 
 
