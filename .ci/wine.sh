@@ -27,6 +27,8 @@ install() {
     micromamba create -q -y -p "$folder/python" --platform win-64 -c conda-forge "python=$(cat "$root/.python-version")"
     # For Windows, lib is the same folder as Lib. The module _wmi crashes Wine 8.
     rm -rf "$folder/python/lib" "$folder/python/DLLs/_wmi.pyd"
+    # Wine 8 lacks this function, without which shutil copies files itself.
+    echo 'import _winapi; del _winapi.CopyFile2' >"$folder/python/Lib/sitecustomize.py"
     wine winecfg -v win10 </dev/null
 
     # Wine 8 lacks the library from which packages in Rust take random numbers. This one forwards to an older function.

@@ -145,7 +145,7 @@ def shifted_by_centuries(days: NDArray[np.float64], centuries: NDArray[np.int64]
     months = days_as_dates(days).astype("datetime64[M]")
     new_months = months + np.asarray(centuries * _CENTURY_MONTHS).astype("timedelta64[M]")
     shifted = days + days_of(new_months) - days_of(months)
-    return np.where(shifted < days_of(new_months + 1), shifted, np.nan)
+    return np.where(shifted < days_of(new_months + np.timedelta64(1, "M")), shifted, np.nan)
 
 
 def days_as_dates(days: NDArray[np.float64]) -> NDArray[np.datetime64]:

@@ -69,12 +69,13 @@ class Windows:
 
     def pythons(self, word: str = "") -> list[psutil.Process]:
         """Return this test's interpreters with a word in their command line, without the programs that launch them."""
-        interpreter = on_windows(INSTALLED / "python" / "python.exe")
+        interpreter = str((INSTALLED / "python" / "python.exe").resolve())
         found = []
         for process in _processes_of(self.shell.folder):
             with contextlib.suppress(psutil.Error):
-                line = " ".join(process.cmdline())
-                if line.startswith(interpreter) and word in line:
+                # A launcher has the same command line as its interpreter.
+                is_interpreter = any(file.path == interpreter for file in process.memory_maps())
+                if is_interpreter and word in " ".join(process.cmdline()):
                     found.append(process)
         return found
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -43,7 +44,8 @@ def limited(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[list[st
             elif name not in FILES:
                 status, error = 404, "EntryNotFound"
             self.send_response(status)
-            headers = {"X-Error-Code": error, "X-Repo-Commit": "a" * 40, "ETag": name, "Content-Length": len(body)}
+            digest = hashlib.sha256(body).hexdigest()
+            headers = {"X-Error-Code": error, "X-Repo-Commit": "a" * 40, "ETag": digest, "Content-Length": len(body)}
             for key, value in headers.items():
                 self.send_header(key, str(value))
             self.end_headers()

@@ -109,8 +109,11 @@ async def test_the_same_photos_keep_their_order_so_that_a_run_can_continue(shop:
 def test_without_a_list_the_content_decides(shop: Path, out: Path) -> None:
     first = Run(shop, out)
     shutil.rmtree(ReviewSettings().review_folder)
-    assert Run(rearrange(shop), out).held_out == first.held_out
-    assert Run(shop.with_name("store"), out, seed=1).held_out != first.held_out
+    # Albums would change the draw, because each gets its share of the test set.
+    for number, path in enumerate(sorted(shop.glob("*.png"), reverse=True)):
+        path.rename(shop / f"renamed {number}.png")
+    assert Run(shop, out).held_out == first.held_out
+    assert Run(shop, out, seed=1).held_out != first.held_out
 
 
 @pytest.mark.parametrize("samples", [False, True], ids=["demo", "scenario"])
