@@ -18,7 +18,7 @@ class TrainingProcess:
     def __init__(self) -> None:
         if reason := why_no_training_build():
             raise EngineError(reason)
-        # -I keeps out the modules of this Python. In a session of its own, the process gets no Ctrl-C.
+        # -I keeps out the modules of this Python. In a new session, the process gets no Ctrl-C.
         command = [str(ENVIRONMENT / "bin/python"), "-I", child.__file__]
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         self._calls = cast(IO[bytes], self._process.stdin)

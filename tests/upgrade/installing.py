@@ -1,4 +1,4 @@
-"""Install a released commit or today's wheel into an environment of its own, as users do."""
+"""Install a released commit or today's wheel into a separate environment, as users do."""
 
 from __future__ import annotations
 
