@@ -34,7 +34,7 @@ class HeldOutScorer:
             images of other classes for this one once they carry the attack's trigger, a patch of pixels.
         unseen: the indices of the photos of things that no user has. The scores also count these separately.
         keeps_predictions: whether the scores include the predicted class of each example, and its label's rivals.
-        runtime: the library that computes the engine's frozen layers, if it is not the engine's own.
+        runtime: the library that computes the engine's frozen layers, if their results depend on it.
         values: the most input values, such as pixels, in one batch.
 
     Attributes:

@@ -43,7 +43,7 @@ class FrozenLayers(NamedTuple):
         shape: the shape of the result for one example, which is float32.
         store: keeps the results.
         conversion: identifies the way in which stored examples become inputs, such as the normalisation of pixels.
-        runtime: the library that computes the layers, if it is not the engine's own.
+        runtime: the library that computes the layers, if their results depend on it.
     """
 
     digest: bytes

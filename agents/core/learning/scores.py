@@ -142,7 +142,7 @@ class ModelScores:
         unseen: the result on the photos of things that no user has, if the run knows any.
         metrics: further numbers by name, from an own evaluator.
         ranked: the rivals of each example's label, if the run's dataset ``keeps_predictions``.
-        runtime: the library that computed the frozen layers, if it was not the engine's own.
+        runtime: the library that computed the frozen layers, if their results depend on it.
     """
 
     by_class: ClassScores

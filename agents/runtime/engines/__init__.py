@@ -18,6 +18,7 @@ from typing import Protocol, cast, runtime_checkable
 from fedbus.agents.core.learning.features import FrozenLayers, RememberedFeatures
 from fedbus.agents.core.learning.interfaces import Engine
 from fedbus.agents.runtime.feature_store import shared_features
+from fedbus.artifacts.engines.runtimes import onnx_runtime
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactFile, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError
@@ -192,9 +193,13 @@ def open_remembering(
         wrap: returns the engine to use in place of the opened one, such as one that measures its time.
     """
     engine = open_engine(manifest, files, choice=choice, threads=threads, with_runtime=False)
-    runtime = engine.use_fastest_runtime(callers * threads) if isinstance(engine, _HasRuntimes) else None
-    # In a runtime, threads cannot share the work on one example, so each takes examples of its own.
-    at_once = threads if runtime else 1
+    runtime = None
+    at_once = 1
+    if isinstance(engine, _HasRuntimes):
+        faster = engine.use_fastest_runtime(callers * threads)
+        runtime = faster or onnx_runtime(manifest)
+        # In OpenVINO, threads cannot share the work on one example, so each takes examples of its own.
+        at_once = threads if faster else 1
     return RememberedFeatures(wrap(engine), _frozen_layers(manifest, choice, runtime), at_once=at_once)
 
 

@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_engine
-from fedbus.artifacts.engines.runtimes import machine_runtime
+from fedbus.artifacts.engines.runtimes import machine_runtime, onnx_runtime
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
@@ -40,8 +40,8 @@ def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
     started = first_start(recording.events)
     has_objects = recording.include == "all"
     if started and has_objects and started.config.has_held_out and not started.config.learning.has_own_scores:
-        if obstacle := _why_other_rounding(recording.events):
-            raise EngineUnavailableError(obstacle)
+        if not started.config.fit:
+            _check_rounding(_manifest_of(started, recording.objects), recording.events)
         with opened_held_out(started, recording.objects, recording.events) as held_out:
             yield held_out
     else:
@@ -49,19 +49,30 @@ def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
 
 
 def _runtimes(events: Sequence[Stored]) -> set[str | None]:
-    """Return the libraries that computed the frozen layers for the recorded scores. None is onnxruntime."""
+    """Return the libraries that computed the frozen layers for the recorded scores."""
     payloads = (stored.event.data for stored in events)
     return {data.runtime for data in payloads if isinstance(data, ModelEvaluated)}
 
 
-def _why_other_rounding(events: Sequence[Stored]) -> str | None:
-    """Return why this machine cannot compute the frozen layers as for the recorded scores, or None if it can."""
+def _check_rounding(manifest: ArtifactManifest, events: Sequence[Stored]) -> None:
+    """Raise EngineUnavailableError unless this machine computes the frozen layers as for the recorded scores."""
     runtimes = _runtimes(events)
     if len(runtimes) > 1:
-        return "the run's evaluators computed the frozen layers with different libraries"
-    if missing := runtimes - {None, machine_runtime()}:
-        return f"the run computed the frozen layers with {missing.pop()}, which rounds otherwise than this machine"
-    return None
+        raise EngineUnavailableError("the run's evaluators computed the frozen layers with different libraries")
+    own = onnx_runtime(manifest)
+    if missing := runtimes - {own, machine_runtime() or own}:
+        name = missing.pop() or "an unknown version of onnxruntime"
+        raise EngineUnavailableError(f"the run computed the frozen layers with {name}, which may round otherwise")
+
+
+def _manifest_of(started: RunStarted, objects: Objects) -> ArtifactManifest:
+    try:
+        return ArtifactManifest.model_validate_json(find_object(objects, started.artifacts))
+    except ValidationError as error:
+        raise MalformedRecordingError(
+            f"another version of fedbus wrote the recorded model's manifest: {describe_error(error)}",
+            hint="replay only the other agents with --agent, or use the version that recorded the run",
+        ) from None
 
 
 @contextlib.contextmanager
@@ -83,13 +94,7 @@ def opened_held_out(started: RunStarted, objects: Objects, events: Sequence[Stor
         of_fit = FitManifest.model_validate_json(find_object(objects, started.artifacts))
         yield FitScorer(of_fit, dataset, find_object(objects, on_server(dataset.held_out))).scores_now
         return
-    try:
-        manifest = ArtifactManifest.model_validate_json(find_object(objects, started.artifacts))
-    except ValidationError as error:
-        raise MalformedRecordingError(
-            f"another version of fedbus wrote the recorded model's manifest: {describe_error(error)}",
-            hint="replay only the other agents with --agent, or use the version that recorded the run",
-        ) from None
+    manifest = _manifest_of(started, objects)
     task_type = open_task_type(started.config.kind, manifest.model)
     examples, labels = task_type.decode(find_object(objects, on_server(dataset.held_out)))
     if labels is None:
@@ -103,7 +108,7 @@ def opened_held_out(started: RunStarted, objects: Objects, events: Sequence[Stor
         for role, file in choice.files(manifest).items():
             paths[role] = folder / file.sha256
             paths[role].write_bytes(find_object(objects, file.ref))
-        engine = open_engine(manifest, paths, choice=choice, with_runtime=any(_runtimes(events)))
+        engine = open_engine(manifest, paths, choice=choice, with_runtime=machine_runtime() in _runtimes(events))
         classes = manifest.model.classes
         scorer = HeldOutScorer(
             engine,

@@ -103,7 +103,7 @@ class ModelEvaluated(RoundPayload):
         None, "name of an evaluator that replaces the built-in one; it may use other examples than the test set"
     )
     runtime: ShortText | None = optional(
-        None, "library and version that computed the frozen layers in place of onnxruntime"
+        None, "library, version and kind of processor that computed frozen layers in int8"
     )
     calibration: Calibration | None = optional(
         None,

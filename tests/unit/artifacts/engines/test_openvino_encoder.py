@@ -150,6 +150,22 @@ def differences(recording: RecordingContent) -> list[Difference]:
         return replay_run(recording.events, recording.objects, held_out=held_out).differences
 
 
+@pytest.mark.parametrize("recorded", [None, "onnxruntime 1.19.2 with avx2"])
+def test_int8_of_another_onnxruntime_is_neither_scored_again_nor_taken_from_the_cache(
+    recorded: str | None, vit: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(runtimes, "machine_runtime", lambda: None)
+    with monkeypatch.context() as earlier:
+        earlier.setattr("fedbus.agents.runtime.engines.onnx_runtime", lambda _: recorded)
+        older = recorded_run(vit, tmp_path / "older")
+        older_key = remembering(vit)._frozen.digest
+    with pytest.raises(EngineUnavailableError, match=recorded or "unknown version"):
+        differences(older)
+    assert replay_run(older.events, older.objects).differences == []
+    assert remembering(vit)._frozen.digest != older_key
+    assert differences(recorded_run(vit, tmp_path / "newer")) == []
+
+
 @needs_runtime
 def test_a_replay_evaluates_with_the_runs_runtime_or_says_that_it_lacks_it(
     vit: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -158,7 +174,7 @@ def test_a_replay_evaluates_with_the_runs_runtime_or_says_that_it_lacks_it(
         without_runtime.setattr(runtimes, "machine_runtime", lambda: None)
         older = recorded_run(vit, tmp_path / "older")
     newer = recorded_run(vit, tmp_path / "newer")
-    assert runtimes_of(older) == {None}
+    assert runtimes_of(older) == {runtimes.onnx_runtime(load_manifest(vit))}
     assert runtimes_of(newer) == {runtimes.machine_runtime()}
     assert differences(older) == differences(newer) == []
 
