@@ -37,8 +37,10 @@ def train(parameters, task):
     print(os.getpid(), settings.factor(), flush=True)
     return parameters
 
-print(os.getpid(), 0.5, flush=True)
-fedbus.simulate(users=3, examples_per_user=2, rounds=1, train=train, workers=2)
+# Python imports the script again for the DataLoader's process.
+if __name__ == "__main__":
+    print(os.getpid(), 0.5, flush=True)
+    fedbus.simulate(users=3, examples_per_user=2, rounds=1, train=train, workers=2)
 """
 
 
