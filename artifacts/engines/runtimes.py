@@ -48,7 +48,7 @@ def _is_int8(manifest: ArtifactManifest) -> bool:
 
 
 def _processor_flags() -> list[str]:
-    """Return the processor's instructions, as Linux on x86 names them. Elsewhere, there are none."""
+    """Return the CPU flags from /proc/cpuinfo, or an empty list if this is not Linux on x86."""
     try:
         with _CPU_INFO.open() as lines:
             return next((line for line in lines if line.startswith("flags")), "").split()

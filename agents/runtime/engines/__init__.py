@@ -198,7 +198,7 @@ def open_remembering(
     if isinstance(engine, _HasRuntimes):
         faster = engine.use_fastest_runtime(callers * threads)
         runtime = faster or onnx_runtime(manifest)
-        # In OpenVINO, threads cannot share the work on one example, so each takes examples of its own.
+        # OpenVINO computes each example on one thread, so several examples run in parallel.
         at_once = threads if faster else 1
     return RememberedFeatures(wrap(engine), _frozen_layers(manifest, choice, runtime), at_once=at_once)
 
