@@ -143,7 +143,9 @@ class BatchLabeller:
         task = asyncio.create_task(self._ask(batch))
         self._running.add(task)
         task.add_done_callback(self._done)
-        await asyncio.shield(task)
+        # Unlike this, ``asyncio.shield`` logs a traceback for each task that fails after the labelling has ended.
+        await asyncio.wait([task])
+        task.result()
 
     def _done(self, task: asyncio.Task[None]) -> None:
         """Forget a finished task. If it failed, stop all further requests, because the labelling ends anyway."""

@@ -7,11 +7,13 @@ import socket
 
 import pytest
 
-from fedbus.agents.core.labels.errors import ApiAddressError, ApiUnavailableError
+from fedbus.agents.core.labels.errors import ApiAddressError, ApiRefusedError, ApiUnavailableError
+from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller import api
 from fedbus.bus.process.tasks import background
 from tests.conftest import wait_for
-from tests.unit.agents.labeller.conftest import Labelling
+from tests.support.builders import ANY_REF
+from tests.unit.agents.labeller.conftest import Labelling, images
 from tests.unit.agents.labeller.label_server import LabelServer
 
 
@@ -54,6 +56,19 @@ async def test_a_refused_connection_is_reported_once_with_its_address(
             await labelling.label(*range(16), concurrency=8)
     assert "OPENAI_BASE_URL" in raised.value.hint
     assert len(caplog.records) == 1
+
+
+async def test_a_request_that_fails_after_the_labelling_has_ended_logs_nothing(
+    labelling: Labelling, server: LabelServer, caplog: pytest.LogCaptureFixture
+) -> None:
+    server.script.extend(["hang", "401"])
+    labelling.settings = labelling.settings.model_copy(update={"attempts": 1})
+    async with labelling.provider(images(0, 1, 2, 3), concurrency=2) as provider:
+        with pytest.raises(ApiRefusedError):
+            await provider.label(UserShard(user="u", shard=ANY_REF))
+        server.released.set()
+    assert len(server.requests) == 2
+    assert [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING] == []
 
 
 async def test_a_slow_server_is_reported_until_it_answers(
