@@ -21,10 +21,8 @@ from fedbus.agents.core.schemas.photo_labels import Answer
 NO_CLASS = -1
 MOST_CARRIED = 1_000
 """Most labels that are carried over, because the time grows with their cube. Beyond that, a sample is used."""
-_GUESSED_WEIGHT = 0.5
-"""The weight of a guess if labels are carried over."""
 _TRUST_EXPONENT = 3
-"""Otherwise, the weight is this power of the trust, because a labeller's mistakes are systematic."""
+"""A guess that no label can correct counts by this power of the trust, because a labeller's mistakes are systematic."""
 _SMALLEST_WEIGHT = 0.01
 """Even a useless labeller keeps this weight, for the classes without a true label."""
 _TINY = 1e-12
@@ -137,11 +135,9 @@ class Lesson:
     @property
     def guess_weight(self) -> float:
         """How much a photo with a guess counts beside one with a person's label."""
-        if not self.has_true_labels:
-            # With less, the head would take the guesses for noise, and give all classes about the same probability.
+        if self.teaching.carries_over or not self.has_true_labels:
+            # With less, the head would take the guesses for noise, and merge similar classes.
             return 1.0
-        if self.teaching.carries_over:
-            return _GUESSED_WEIGHT
         return max(self.trust**_TRUST_EXPONENT, _SMALLEST_WEIGHT)
 
     @property

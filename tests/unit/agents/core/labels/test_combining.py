@@ -91,7 +91,7 @@ async def test_one_users_labels_reach_the_photos_of_all_others(has_true_labels):
     assert ahead == (["u1", "u0", "u2"] if has_true_labels else ["u0", "u1"])
     expected = truth[600:] if has_true_labels else 0
     assert np.mean(np.array(final["u2"].labels) == expected) > 0.95
-    assert final["u2"].labeller_weight == (0.5 if has_true_labels else 1)
+    assert final["u2"].labeller_weight == 1
 
 
 @given(st.integers(0, 2**32), st.integers(2, 40), st.sampled_from([0.05, 1]))

@@ -11,6 +11,7 @@ from scipy.special import softmax
 from fedbus.agents.core.labels import similarity, teaching
 from fedbus.agents.core.labels.teaching import NO_CLASS, Teaching
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, unit_rows
+from fedbus.agents.core.learning.label_weights import as_weights, weights_problem
 from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.class_sums.memory import HeadMemory
 
@@ -111,6 +112,13 @@ def test_the_model_predicts_no_class_that_no_photo_shows(labels):
     assert lesson.weights(np.array([5]))[:, 5].any(), "another user's photo shows this one"
 
 
+def test_a_review_takes_no_weight_from_the_other_photos():
+    truth = np.arange(60) % 3
+    taught = Teaching.of(answers_of(clusters(truth), 0.05 + 0.85 * np.eye(3)[truth]), 3)
+    lesson = taught.after({0: 0, 1: 1})
+    np.testing.assert_allclose(lesson.weights(lesson.guesses).sum(axis=1), 1, atol=1e-6)
+
+
 def test_without_true_labels_the_model_is_about_as_sure_as_its_labeller():
     truth = np.arange(60) % 6
     lesson = Teaching.of(answers_of(clusters(truth), 0.06 + 0.64 * np.eye(6)[truth]), 6).after({})
@@ -169,5 +177,5 @@ def test_any_answers_give_a_whole_order_and_possible_weights(seed, photos, class
     assert (order[:1], sorted(order)) == (others[:1], sorted(others))
     weights = lesson.weights(lesson.guesses)
     assert weights.min(initial=0) >= 0
-    assert (weights.sum(axis=1) <= 1).all()
+    assert weights_problem(as_weights(weights.astype(np.float64)), photos, classes) == ""
     assert all(weights[photo, label] == 1 for photo, label in labels.items())
