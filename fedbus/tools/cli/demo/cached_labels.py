@@ -7,6 +7,7 @@ and after the command.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,12 +16,13 @@ from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
 from fedbus.agents.labeller.cache import answers_by_image
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.data.dataset import StoredImages
+from fedbus.data.dataset import StoredImages, load_dataset
 from fedbus.data.wording import number_of
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_sources import RunSources
 
 _CACHING_PROVIDERS = ("model", "openai")
+_SAMPLE = 20
 
 
 class EarlierLabels:
@@ -30,6 +32,15 @@ class EarlierLabels:
         self._path = LabellerSettings().cache
         self._model = labelling.model
         self._before = answers_by_image(self._path, self._model) if labelling.provider in _CACHING_PROVIDERS else {}
+
+    def knows_most_of(self, dataset: Path) -> bool:
+        """Return whether the labeller has seen most photos of a dataset before, judging by a sample."""
+        if not self._before:
+            return False
+        photos = StoredImages(load_dataset(dataset, verify=False))
+        sample = photos[:: max(1, len(photos) // _SAMPLE)]
+        known = sum(image_digest(photo) in self._before for photo in sample)
+        return 2 * known > len(sample)
 
     def in_words(self, photos: Iterable[NDArray[np.uint8]]) -> str:
         """Return a line on those of the labelled photos that needed no new answer, or "" if all did."""

@@ -153,7 +153,9 @@ def demo(
             print_notices(without_waiting(start_notices(prepared)))
             # An earlier run has left its labels and features in the caches, of which the estimate knows nothing.
             follows_review = any(true.is_reviewed for true in prepared.files.true_labels)
-            if continues or follows_review:
+            # With one pass, other names of classes need no new pass either.
+            has_features = is_one_pass and not mix.browser and earlier_labels.knows_most_of(prepared.files.users)
+            if continues or follows_review or has_features:
                 return
             if expected := expected_time(
                 prepared.config, prepared.files, mix, labels_held_out=labels_held_out, is_one_pass=is_one_pass

@@ -29,8 +29,9 @@ KERNELS_SPEEDUP = 18.0
 """How many times as fast as the reference product fedbus's WebAssembly kernels for a ViT multiply."""
 CLASSIFIER_PRODUCTS = 3.3
 """An image classifier such as ConvNeXt-tiny labels a photo."""
-SIGLIP_PRODUCTS = 4.5
-"""SigLIP labels a photo."""
+SIGLIP_PRODUCTS = 9.0
+"""SigLIP labels a photo with onnxruntime."""
+SIGLIP_PRODUCTS_IN_OPENVINO = 4.5
 CLASS_TEXT_PRODUCTS = 4.0
 """SigLIP reads the name of a class."""
 TASK_PRODUCTS = 1.0
@@ -106,7 +107,7 @@ def seconds_of_steps(config: RunConfig, work: Workload, mix: ClientMix, pace: Pa
     later_share = min(1 - first_share, first_share * (config.rounds - 1))
     scored = 0 if work.is_one_pass else work.held_out
     return {
-        "labelling": _label_products(config, work) * pace.product_s / pace.cores,
+        "labelling": _label_products(config, work, pace) * pace.product_s / pace.cores,
         "scoring": scored * pace.pass_s / pace.cores,
         "round 1": first_share * all_passes_s + tasks_s,
         "the other rounds": later_share * all_passes_s + (config.rounds - 1) * tasks_s,
@@ -114,12 +115,13 @@ def seconds_of_steps(config: RunConfig, work: Workload, mix: ClientMix, pace: Pa
     }
 
 
-def _label_products(config: RunConfig, work: Workload) -> float:
+def _label_products(config: RunConfig, work: Workload, pace: Pace) -> float:
     if config.labelling.provider != "model":
         return 0.0
     photos = work.examples + (work.held_out if work.labels_held_out else 0)
     if "siglip" in config.labelling.model.lower():
-        return photos * SIGLIP_PRODUCTS + work.classes * CLASS_TEXT_PRODUCTS
+        of_photo = SIGLIP_PRODUCTS_IN_OPENVINO if pace.has_openvino else SIGLIP_PRODUCTS
+        return photos * of_photo + work.classes * CLASS_TEXT_PRODUCTS
     return photos * CLASSIFIER_PRODUCTS
 
 

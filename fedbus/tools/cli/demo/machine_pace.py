@@ -14,6 +14,7 @@ import numpy as np
 
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.runtime.machine import available_cores
+from fedbus.artifacts.engines.runtimes import machine_runtime
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths
 
 PRODUCT_SIDE = 512
@@ -26,18 +27,21 @@ class Pace(NamedTuple):
     Attributes:
         pass_s: seconds in which a core runs a model's frozen layers on one example, with the native engine.
         product_s: seconds in which a core computes the reference product.
+        has_openvino: whether large encoders run in OpenVINO, with instructions that the reference product lacks.
     """
 
     cores: int
     pass_s: float
     product_s: float
+    has_openvino: bool = False
 
 
 def pace_without_passes() -> Pace:
     """Return the speed of this machine while all its cores compute, with 0 for the time of a pass."""
     cores = available_cores()
     with ThreadPoolExecutor(cores) as pool:
-        return Pace(cores, 0.0, fmean(pool.map(_seconds_of, [_product] * cores)))
+        product_s = fmean(pool.map(_seconds_of, [_product] * cores))
+    return Pace(cores, 0.0, product_s, has_openvino=machine_runtime() is not None)
 
 
 def measure_pace(manifest: ArtifactManifest, folder: Path) -> Pace:

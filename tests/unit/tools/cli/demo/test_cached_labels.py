@@ -11,6 +11,8 @@ from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.cache import open_cache
+from fedbus.data.dataset import load_dataset
+from fedbus.data.fashion_mnist import USERS
 from fedbus.tools.cli.demo.cached_labels import EarlierLabels
 
 PHOTOS = np.arange(5, dtype=np.uint8).reshape(5, 1, 1, 1)
@@ -31,3 +33,13 @@ def test_only_answers_of_earlier_commands_count(tmp_path: Path, monkeypatch: pyt
     assert line == f"The labeller's answers for 3 of the users' 5 photos came from its cache, {path}."
     assert said_after_labelling(5, classes="trees") == ""
     assert said_after_labelling(5, model="another") == ""
+
+
+@pytest.mark.parametrize(("share", "expected"), [(0, False), (0.2, False), (0.8, True)])
+def test_a_sample_shows_whether_most_photos_are_known(tmp_path, monkeypatch, share, expected):
+    path = tmp_path / "labels.sqlite"
+    monkeypatch.setenv("FEDBUS_LABELLER_CACHE", str(path))
+    photos = load_dataset(USERS).images
+    with open_cache(path, model="teacher", prompt="fruit") as cache:
+        cache.keep({image_digest(photo): RawLabel("pear") for photo in photos[: int(share * len(photos))]})
+    assert EarlierLabels(LabellingSpec(provider="model", model="teacher")).knows_most_of(USERS) is expected

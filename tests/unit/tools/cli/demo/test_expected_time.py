@@ -36,6 +36,15 @@ def test_a_fast_native_pass_speeds_up_neither_the_labeller_nor_the_browser() -> 
     assert [step for step in usual if usual[step] != faster[step]] == ["scoring"]
 
 
+def test_openvino_speeds_up_siglip_but_no_other_labeller() -> None:
+    def labelling_s(labeller: str, *, has_openvino: bool) -> float:
+        pace = PACE._replace(has_openvino=has_openvino)
+        return seconds_of_steps(config(labeller), WORK, NATIVE, pace)["labelling"]
+
+    assert labelling_s(SIGLIP, has_openvino=True) < 0.6 * labelling_s(SIGLIP, has_openvino=False)
+    assert labelling_s(CONVNEXT, has_openvino=True) == labelling_s(CONVNEXT, has_openvino=False)
+
+
 @pytest.mark.parametrize("fraction", [1.0, 0.25])
 def test_class_sums_cost_one_pass_for_each_photo(fraction: float) -> None:
     sums = with_one_pass(config(SIGLIP, strategy="class-sums", fraction=fraction))
