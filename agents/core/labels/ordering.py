@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from fedbus.agents.core.labels.carrying_over import Mask
 from fedbus.agents.core.labels.similarity import Floats, Indices, Similarity
 
 CHOSEN = 50
@@ -27,6 +28,18 @@ def doubts_of(scores: Floats) -> Floats:
     second, best = np.partition(np.pad(scores, ((0, 0), (1, 0))), -2, axis=1)[:, -2:].T
     doubts: Floats = np.square(np.clip(1 - (best - second), _LEAST_DOUBT, 1))
     return doubts
+
+
+def relevance_of(teacher: Floats, is_rejected: Mask) -> Floats:
+    """Return how likely each photo shows one of the classes, so that a person can label it.
+
+    Stray photos are unlike all others, and would come first. But a labeller that rejects most photos of one best class
+    has probably overlooked that class. So a rejected photo counts by the share of such photos in its best class.
+    """
+    best = teacher.argmax(axis=1)
+    shares = np.bincount(best, is_rejected)[best] / np.bincount(best)[best]
+    is_stray = is_rejected & teacher.any(axis=1)
+    return np.where(is_stray, shares, 1).astype(np.float32)
 
 
 def needs_of(doubts: Floats, novelty: Floats, teacher: Floats, unconfirmed: Sequence[int]) -> Floats:

@@ -13,7 +13,7 @@ from functools import cached_property
 import numpy as np
 
 from fedbus.agents.core.labels.carrying_over import Mask, Process, evidence_of, fitted, linear_share, one_hot
-from fedbus.agents.core.labels.ordering import covering, doubts_of, needs_of
+from fedbus.agents.core.labels.ordering import covering, doubts_of, needs_of, relevance_of
 from fedbus.agents.core.labels.similarity import Floats, Indices, Similarity
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.photo_labels import Answer
@@ -155,7 +155,7 @@ class Lesson:
         if not len(self.scores):
             return []
         similarity = self.teaching.similarity
-        doubts = doubts_of(self.scores)
+        doubts = doubts_of(self.scores) * relevance_of(self.teaching.teacher, self.guesses == NO_CLASS)
         landmarks = similarity.landmarks
         novelty = self.process.novelty(self.kernel[landmarks])
         needs = needs_of(doubts[landmarks], novelty, self.teaching.teacher[landmarks], self.unconfirmed)

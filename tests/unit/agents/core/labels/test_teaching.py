@@ -126,6 +126,21 @@ def test_without_true_labels_the_model_is_about_as_sure_as_its_labeller():
     assert probabilities.max(axis=1).mean() > 0.5
 
 
+def test_stray_photos_do_not_crowd_the_first_places():
+    truth = np.arange(180) % 3
+    strays = unit_rows(np.random.default_rng(1).normal(size=(20, WIDTH)))
+    probabilities = np.vstack([0.2 + 0.4 * np.eye(3)[truth], 0.3 + 0.1 * np.eye(3)[np.arange(20) % 3]])
+    taught = Teaching.of(answers_of(np.vstack([clusters(truth), strays]), probabilities, range(180, 200)), 3)
+    assert sum(photo >= 180 for photo in taught.after({}).order()[:20]) <= 2
+
+
+def test_a_class_that_the_labeller_rejects_is_still_offered_early():
+    truth = np.repeat(np.arange(3), [80, 80, 30])
+    rejected = range(160, 190)
+    taught = Teaching.of(answers_of(clusters(truth), 0.2 + 0.4 * np.eye(3)[truth], rejected), 3)
+    assert any(photo in rejected for photo in taught.after({}).order()[:5])
+
+
 def test_photos_of_no_class_get_one_only_from_a_label_on_a_similar_photo():
     kinds = np.arange(80) % 4
     rejected = set(np.flatnonzero(kinds >= 2).tolist())
