@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { counted } from '../dashboard/format';
 import type { Session } from './session';
-import { namedClasses, type View } from './views';
+import { namedClasses, sizeOf, type View } from './views';
 import { titleOf } from './wording';
 
 interface Offer {
@@ -12,24 +12,18 @@ interface Offer {
   readonly isUnconfirmed?: boolean;
 }
 
+const GENERAL_VIEWS = ['unchecked', 'all', 'unlabelled', 'checked'] as const;
+
 const keyOf = (view: View): string => (view.kind === 'class' ? `class ${view.name}` : view.kind);
 
 function offersOf({ counts, review, view, unconfirmed }: Session): { general: Offer[]; classes: Offer[] } {
-  const general: Offer[] = [
-    { view: { kind: 'unchecked' }, count: counts.open },
-    { view: { kind: 'all' }, count: review.photos.length },
-    { view: { kind: 'unlabelled' }, count: counts.byLabel.get(null) ?? 0 },
-    { view: { kind: 'checked' }, count: counts.corrected + counts.confirmed },
-  ];
+  const offerOf = (offered: View): Offer => ({ view: offered, count: sizeOf(offered, counts, review.photos.length) });
+  const general = GENERAL_VIEWS.map((kind) => offerOf({ kind }));
   const named = new Set(namedClasses(review.classes, counts));
   if (view.kind === 'class') named.add(view.name);
   const lacking = new Set(unconfirmed);
-  const offer = (name: string): Offer => ({
-    view: { kind: 'class', name },
-    count: counts.byLabel.get(name) ?? 0,
-    isUnconfirmed: lacking.has(name),
-  });
-  return { general, classes: review.classes.filter((name) => named.has(name)).map(offer) };
+  const ofClass = (name: string): Offer => ({ ...offerOf({ kind: 'class', name }), isUnconfirmed: lacking.has(name) });
+  return { general, classes: review.classes.filter((name) => named.has(name)).map(ofClass) };
 }
 
 /** `onDone` is called when the keyboard should go to the grid. */

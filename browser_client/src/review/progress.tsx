@@ -2,19 +2,19 @@
 import type { JSX } from 'preact';
 import { counted, quantity, shortList } from '../dashboard/format';
 import type { Session } from './session';
-import { hasOrder } from './views';
+import { hasOrder, sizeOf } from './views';
 import { titleOf } from './wording';
 
 /** Fewer labels may change few guesses by chance. */
 const GOOD_START = 20;
 
 export function Progress({ session }: { session: Session }): JSX.Element {
-  const { counts, review, view, shown } = session;
+  const { counts, review, view } = session;
   const given = counts.corrected + counts.confirmed;
   return (
     <div class="summary">
       <h2>
-        <bdi>{titleOf(view)}</bdi> <small>{quantity(shown.length, 'photos')}</small>
+        <bdi>{titleOf(view)}</bdi> <small>{quantity(sizeOf(view, counts, review.photos.length), 'photos')}</small>
       </h2>
       <small class="source">
         <code>{review.file}</code> from <bdi>{review.run}</bdi>

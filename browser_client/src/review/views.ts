@@ -108,6 +108,22 @@ export function countsOf(photos: readonly ListedPhoto[], labels: Labels): Counts
   return counts;
 }
 
+/** Return how many of all `photos` belong in a view. An open view also keeps showing those that have just left it. */
+export function sizeOf(view: View, counts: Counts, photos: number): number {
+  switch (view.kind) {
+    case 'unchecked':
+      return counts.open;
+    case 'checked':
+      return counts.corrected + counts.confirmed;
+    case 'unlabelled':
+      return counts.byLabel.get(null) ?? 0;
+    case 'class':
+      return counts.byLabel.get(view.name) ?? 0;
+    case 'all':
+      return photos;
+  }
+}
+
 /** Return the classes that are worth naming. */
 export function namedClasses(classes: readonly string[], { byLabel }: Counts): readonly string[] {
   const filled = classes.filter((name) => byLabel.has(name));

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { Choices } from '../../src/review/choices';
 import { Session } from '../../src/review/session';
 import { handedOver, Unsaved, withCorrections } from '../../src/review/unsaved';
+import { sizeOf } from '../../src/review/views';
 import type {
   Advice,
   ListedPhoto,
@@ -67,6 +68,13 @@ function opened(review = REVIEW, kept = new Map<string, string>()) {
   const session = new Session(server, review, new Unsaved(storage, review.file, ids), () => {});
   return { session, saves, loads, kept };
 }
+
+test('a labelled photo stays in sight, but no longer counts as unchecked', () => {
+  const { session } = opened();
+  session.correct('pear');
+  expect(session.shown).toHaveLength(2);
+  expect(sizeOf(session.view, session.counts, REVIEW.photos.length)).toBe(1);
+});
 
 test('an undo during a save is sent after it', async () => {
   const { session, saves, kept } = opened();
