@@ -88,7 +88,7 @@ from fedbus.tools.lesson import messages as lesson
 from fedbus.tools.review import messages as review
 from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
 from fedbus.tools.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
-from fedbus.tools.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LITTLE_LEFT, WEAK_ACCURACY
+from fedbus.tools.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LARGE_GAP, LITTLE_LEFT, WEAK_ACCURACY
 from fedbus.tools.views.doubts import BETTER_RECALL, USEFUL_AUC
 from fedbus.tools.views.label_doubts import ADVICE_ON_BACKBONE, FEW_LABELS, LOPSIDED_SHARE, NAMED_CLASSES
 from fedbus.tools.views.pauses import RECURRING, SHORTEST_FIRST_PAUSE_S, SHORTEST_PAUSE_S, SHORTEST_SITE_PAUSE_S
@@ -277,6 +277,7 @@ MODULES = {
             "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
             "WEAK_ACCURACY": ("A labeller below this accuracy gets a warning.", WEAK_ACCURACY),
             "LITTLE_LEFT": ("A model with this accuracy gets no advice on its labels.", LITTLE_LEFT),
+            "LARGE_GAP": ("Readers are told if chance explains a gap of this size.", LARGE_GAP),
             "FEW_LABELS": ("A new class with fewer labels gets a warning.", FEW_LABELS),
             "LOPSIDED_SHARE": ("Labels are lopsided if this share of them is clearly in excess.", LOPSIDED_SHARE),
             "NAMED_CLASSES": ("Most classes that a warning names.", NAMED_CLASSES),

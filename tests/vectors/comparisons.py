@@ -18,9 +18,9 @@ def known_head(trained: float, *, baseline: float | None, labeller: float | None
     return Comparison.of(473, trained, base=0.717, baseline=baseline, labeller=labeller)
 
 
-def new_head(trained: float, labeller: float | None, images: int = 400) -> Comparison:
+def new_head(trained: float, labeller: float | None, images: int = 400, *, is_by_person: bool = False) -> Comparison:
     """Return the comparison for own classes."""
-    return Comparison.of(images, trained, base=None, baseline=None, labeller=labeller)
+    return Comparison.of(images, trained, base=None, baseline=None, labeller=labeller, is_by_person=is_by_person)
 
 
 CASES: dict[str, tuple[Comparison, list[ClassCount]]] = {
@@ -32,6 +32,7 @@ CASES: dict[str, tuple[Comparison, list[ClassCount]]] = {
     "weak labeller": (new_head(39 / 75, 37 / 75, images=75), LOPSIDED),
     "weak labeller without details": (new_head(0.3, 0.5), []),
     "weak labeller passed": (new_head(0.7, 0.5), EVEN),
+    "weak labeller replaced": (new_head(30 / 60, 38 / 60, images=60, is_by_person=True), []),
     "renamed class": (new_head(0.97, 0.96), [*EVEN, ClassCount("lily", 200, 0)]),
     "lopsided beside an untested class": (new_head(0.97, 0.96, images=75), [*LOPSIDED, ClassCount("iris", 40, 0)]),
     "weak labeller overcome": (new_head(0.8, 0.5), EVEN),

@@ -5,6 +5,7 @@
 import {
   ADVICE_ON_LABELS,
   ADVICE_ON_OWN_CLASSES,
+  LARGE_GAP,
   LITTLE_LEFT,
   type Ranked,
   WEAK_ACCURACY,
@@ -14,6 +15,7 @@ import { isIndependent } from './best';
 import { type Verdict, verdictOn } from './chance';
 import type { Playback } from './playback';
 import { shownModel } from './result';
+import { sum } from './statistics';
 
 /** The labels of the users' photos. `by_class` lacks the classes without any. */
 export interface LabelCounts {
@@ -36,6 +38,8 @@ export interface Comparison {
   readonly base: number | null;
   readonly baseline: number | null;
   readonly labeller: number | null;
+  /** Whether a person has given most of the users' labels. */
+  readonly is_by_person: boolean;
 }
 
 /** Writes a share as a percentage with one decimal. */
@@ -76,12 +80,14 @@ export function comparisonOf(playback: Playback, baseline: Baseline | null = nul
   const { images, base, trained } = heldOutAgreement(evaluation, isIndependent(view, model));
   // An own evaluator may use other photos than those on which the labeller was measured.
   const labeller = evaluation.evaluator ? null : playback.latestData('fedbus.run.started')?.labeller_score;
+  const { by_class, by_person } = labelCounts(playback);
   return {
     images,
     trained,
     base: view.has.untrained_base ? null : base,
     baseline: baseline?.accuracy ?? null,
     labeller: labeller ? labeller.right / labeller.images : null,
+    is_by_person: 2 * by_person > sum([...by_class.values()]),
   };
 }
 
@@ -120,8 +126,15 @@ function gainsOfNewHead(comparison: Comparison, percent: Percent): string[] {
   const { labeller, trained } = comparison;
   if (labeller === null) return [];
   const sentences = [added(comparison, labeller, 'the labeller', percent)];
-  const onlyMatches = verdictOver(comparison, labeller) === 'unclear';
-  if (onlyMatches && trained < LITTLE_LEFT && !hasWeakLabeller(comparison)) {
+  if (verdictOver(comparison, labeller) !== 'unclear') return sentences;
+  if (Math.abs(trained - labeller) >= LARGE_GAP) {
+    const gap = pointsFrom(comparison, labeller, percent);
+    sentences.push(`With so few test photos, a gap of ${gap} can be chance.`);
+  }
+  if (trained >= LITTLE_LEFT) return sentences;
+  if (comparison.is_by_person) {
+    sentences.push('A person has given most labels. To get further, add training photos.');
+  } else if (!hasWeakLabeller(comparison)) {
     sentences.push(
       `The labeller may be the limit. To get further, add training photos, ${adviceOnLabels(comparison)}.`,
     );
@@ -141,9 +154,9 @@ function added(comparison: Comparison, free: number, name: string, percent: Perc
   }
 }
 
-/** Return whether the labeller is often wrong, and the model has not made up for that. */
-export const hasWeakLabeller = ({ labeller, trained }: Comparison): boolean =>
-  labeller !== null && Math.max(labeller, trained) < WEAK_ACCURACY;
+/** Return whether the labeller is often wrong, and neither the model nor a person has made up for that. */
+export const hasWeakLabeller = ({ labeller, trained, is_by_person }: Comparison): boolean =>
+  labeller !== null && !is_by_person && Math.max(labeller, trained) < WEAK_ACCURACY;
 
 /** Return what went badly in a completed run, as a clause to follow "but". It is empty for a success. */
 export function shortfallOf(comparison: Comparison | null): string {

@@ -36,16 +36,20 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[
     sites += [RealUserView(site, is_withdrawn=True) for site in withdrawn]
     of_model = model_doubts(started, evaluation, details)
     if contents_of(started).labeller:
-        of_model += doubts_of_labels(started, evaluation, details, await _labels_by_class(bus, started.run))
+        by_class, by_person = await _label_counts(bus, started.run)
+        of_model += doubts_of_labels(started, evaluation, details, by_class, by_person)
     return of_model + doubts_of_users(sites)
 
 
-async def _labels_by_class(bus: EventBus, run: str) -> Counter[int]:
+async def _label_counts(bus: EventBus, run: str) -> tuple[Counter[int], int]:
+    """Return the number of labels of each class, and how many a person has given."""
     labels = Counter[int]()
+    by_person = 0
     async for stored in stored_events(bus, events_of_type(ImagesLabelled.TYPE, run)):
         if isinstance(stored.event.data, ImagesLabelled):
             labels.update(label for label in stored.event.data.labels if label is not None)
-    return labels
+            by_person += stored.event.data.by_person
+    return labels, by_person
 
 
 async def _site_view(bus: EventBus, run: str, site: str) -> RealUserView:

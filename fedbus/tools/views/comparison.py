@@ -9,6 +9,8 @@ expected results for both.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from pydantic import Field
 
 from fedbus.agents.core.learning.rivals import restricted_accuracy
@@ -24,6 +26,8 @@ WEAK_ACCURACY = 0.8
 """A labeller below this accuracy gets a warning. Correcting its labels then pays more than anything else."""
 LITTLE_LEFT = 0.95
 """A model with this accuracy gets no advice on how to improve its labels."""
+LARGE_GAP = 0.05
+"""Readers take a gap of this size for real, so they are told if chance explains it."""
 ADVICE_ON_LABELS = (
     "correct labels on the review page, sort a few photos of each class into train/CLASS/, or try another labeller"
 )
@@ -50,10 +54,18 @@ class Comparison(Frozen):
     labeller: float | None = Field(description="null without true classes")
     over_baseline: Verdict | None = Field(description="against the better of baseline and base model")
     over_labeller: Verdict | None
+    is_by_person: bool = Field(default=False, description="whether a person has given most of the users' labels")
 
     @classmethod
     def of(
-        cls, images: int, trained: float, *, base: float | None, baseline: float | None, labeller: float | None
+        cls,
+        images: int,
+        trained: float,
+        *,
+        base: float | None,
+        baseline: float | None,
+        labeller: float | None,
+        is_by_person: bool = False,
     ) -> Comparison:
         """Judge which differences between these accuracies are clear."""
         over_baseline = None
@@ -67,6 +79,7 @@ class Comparison(Frozen):
             labeller=labeller,
             over_baseline=over_baseline,
             over_labeller=None if labeller is None else verdict_on(ACCURACY, labeller, trained, images),
+            is_by_person=is_by_person,
         )
 
     @property
@@ -93,13 +106,22 @@ def baseline_of(view: RunView) -> Baseline | None:
     return Baseline(classes=len(classes), accuracy=restricted_accuracy(view.base_ranked, classes))
 
 
+def are_most_by_person(by_class: Mapping[int, int], by_person: int) -> bool:
+    """Return whether a person has given most of these labels. The labeller is then not what limits the model."""
+    return 2 * by_person > sum(by_class.values())
+
+
 def comparison_of(view: RunView) -> Comparison | None:
     """Return the comparison for the result of an ended run with a labeller."""
     result = view.result
     if view.started is None or view.finished is None or result is None:
         return None
     return compare_model(
-        view.started, view.evaluations.get(result.round), baseline_of(view), is_independent=result.is_independent
+        view.started,
+        view.evaluations.get(result.round),
+        baseline_of(view),
+        is_independent=result.is_independent,
+        is_by_person=view.labels is not None and are_most_by_person(view.labels.by_class, view.labels.by_person),
     )
 
 
@@ -109,6 +131,7 @@ def compare_model(
     baseline: Baseline | None = None,
     *,
     is_independent: bool = False,
+    is_by_person: bool = False,
 ) -> Comparison | None:
     """Return the comparison for an evaluated model, or None unless a labeller has taught it classes."""
     has = contents_of(started)
@@ -123,6 +146,7 @@ def compare_model(
         base=None if has.untrained_base else held_out.base,
         baseline=baseline.accuracy if baseline else None,
         labeller=labeller.accuracy if labeller else None,
+        is_by_person=is_by_person,
     )
 
 
@@ -149,8 +173,16 @@ def _gains_of_new_head(comparison: Comparison) -> list[str]:
     if comparison.labeller is None:
         return []
     sentences = [_added(comparison, comparison.over_labeller, comparison.labeller, "the labeller")]
-    only_matches = comparison.over_labeller == "unclear"
-    if only_matches and comparison.trained < LITTLE_LEFT and not has_weak_labeller(comparison):
+    if comparison.over_labeller != "unclear":
+        return sentences
+    if abs(comparison.trained - comparison.labeller) >= LARGE_GAP:
+        gap = comparison.points_from(comparison.labeller)
+        sentences.append(f"With so few test photos, a gap of {gap} can be chance.")
+    if comparison.trained >= LITTLE_LEFT:
+        return sentences
+    if comparison.is_by_person:
+        sentences.append("A person has given most labels. To get further, add training photos.")
+    elif not has_weak_labeller(comparison):
         sentences.append(
             f"The labeller may be the limit. To get further, add training photos, {comparison.advice_on_labels}."
         )
@@ -166,8 +198,10 @@ def _added(comparison: Comparison, verdict: Verdict | None, free: float, name: s
 
 
 def has_weak_labeller(comparison: Comparison) -> bool:
-    """Return whether the labeller is often wrong, and the model has not made up for that."""
-    return comparison.labeller is not None and max(comparison.labeller, comparison.trained) < WEAK_ACCURACY
+    """Return whether the labeller is often wrong, and neither the model nor a person has made up for that."""
+    if comparison.labeller is None or comparison.is_by_person:
+        return False
+    return max(comparison.labeller, comparison.trained) < WEAK_ACCURACY
 
 
 def shortfall_of(comparison: Comparison | None) -> str:

@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
 from fedbus.agents.core.schemas.run_dataset import lines_of
 from fedbus.agents.core.views.contents import contents_of, is_for_estimates
-from fedbus.tools.views.comparison import compare_model
+from fedbus.tools.views.comparison import are_most_by_person, compare_model
 from fedbus.tools.views.label_doubts import ClassCount, label_doubts
 from fedbus.tools.views.real_user import doubts_of_users
 from fedbus.tools.views.run import RunView
@@ -46,8 +46,9 @@ def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, .
         details = view.result_details
     of_model = model_doubts(view.started, judged, details)
     labels = view.labels.by_class if view.labels else {}
+    by_person = view.labels.by_person if view.labels else 0
     is_independent = view.result is not None and view.result.is_independent
-    of_model += doubts_of_labels(view.started, judged, details, labels, is_independent=is_independent)
+    of_model += doubts_of_labels(view.started, judged, details, labels, by_person, is_independent=is_independent)
     # A result repeats the findings of its run's start.
     return tuple(dict.fromkeys((*result_warnings(view), *of_model, *doubts_of_users(view.real_users.values()))))
 
@@ -63,11 +64,16 @@ def doubts_of_labels(
     evaluation: ModelEvaluated | None,
     details: EvaluationDetails | None,
     labels: Mapping[int, int],
+    by_person: int,
     *,
     is_independent: bool = False,
 ) -> tuple[str, ...]:
-    """Return what limits a model that a labeller has taught. ``labels`` counts the users' labels by class."""
-    comparison = compare_model(started, evaluation, is_independent=is_independent)
+    """Return what limits a model that a labeller has taught.
+
+    ``labels`` counts the users' labels by class, and ``by_person`` those of them that a person has given.
+    """
+    is_by_person = are_most_by_person(labels, by_person)
+    comparison = compare_model(started, evaluation, is_independent=is_independent, is_by_person=is_by_person)
     if comparison is None:
         return ()
     held_out = zip(details.classes, details.updated.examples, strict=True) if details else ()

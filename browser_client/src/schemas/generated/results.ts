@@ -22,6 +22,8 @@ export const BETTER_RECALL = 1.1;
 export const WEAK_ACCURACY = 0.8;
 /** A model with this accuracy gets no advice on its labels. */
 export const LITTLE_LEFT = 0.95;
+/** Readers are told if chance explains a gap of this size. */
+export const LARGE_GAP = 0.05;
 /** A new class with fewer labels gets a warning. */
 export const FEW_LABELS = 5;
 /** Labels are lopsided if this share of them is clearly in excess. */

@@ -41,6 +41,7 @@ def test_too_many_rivals_are_not_kept(monkeypatch: pytest.MonkeyPatch, limit: in
         ("restricting loses", "nothing clear to the base model"),
         ("weak labeller overcome", "added 30.0 points to the labeller"),
         ("matches its labeller", "labeller may be the limit"),
+        ("weak labeller replaced", "a gap of 13.3 points can be chance. A person has given most"),
     ],
 )
 def test_training_is_compared_with_the_best_free_result(case: str, said: str) -> None:
@@ -58,6 +59,7 @@ def test_training_is_compared_with_the_best_free_result(case: str, said: str) ->
         ("scarce classes", ["kind 4 and 1 more", "kind 6 (4);"], False),
         ("restricting earns all", [], False),
         ("weak labeller overcome", [], False),
+        ("weak labeller replaced", [], False),
         ("nothing left", [], False),
     ],
 )
