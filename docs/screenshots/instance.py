@@ -96,7 +96,7 @@ async def started(clients: str) -> AsyncIterator[Fedbus]:
             yield fedbus
         finally:
             up.send_signal(signal.SIGINT)
-            await up.wait()
+            await up.communicate()
 
 
 async def stop(process: asyncio.subprocess.Process) -> None:

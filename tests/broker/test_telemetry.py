@@ -296,7 +296,8 @@ async def test_up_serves_the_figures_of_all_agents_on_ports_in_a_row(tmp_path: P
         assert shown == described
     finally:
         process.send_signal(signal.SIGTERM)
-        assert await asyncio.wait_for(process.wait(), 30) == 0
+        await asyncio.wait_for(process.communicate(), 30)
+        assert process.returncode == 0
 
 
 async def _answers(http: httpx2.AsyncClient) -> bool:

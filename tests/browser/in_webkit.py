@@ -16,6 +16,7 @@ import httpx2
 import pytest
 
 from fedbus.agents.runtime.web import listening
+from fedbus.bus.process.children import kill_and_close
 from tests.conftest import wait_for
 
 PACKAGES = {"WebKitWebDriver": "webkit2gtk-driver", "Xvfb": "xvfb"}
@@ -35,6 +36,7 @@ async def _running(program: str, *words: str, **environment: str) -> AsyncIterat
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGTERM)
         await process.wait()
+        await kill_and_close(process)
 
 
 async def result_in_webkit(url: str, home: Path) -> Any:

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from fedbus.bus.process.children import die_with_parent
+from fedbus.bus.process.children import die_with_parent, kill_and_close
 from fedbus.bus.process.tasks import background
 from fedbus.tools.system.fork_server import LaunchRequest
 
@@ -157,6 +157,4 @@ async def launcher() -> AsyncIterator[Launcher]:
         async with background(fork_server.listen()):
             yield Launcher(fork_server)
     finally:
-        if process.returncode is None:
-            process.kill()
-        await process.wait()
+        await kill_and_close(process)

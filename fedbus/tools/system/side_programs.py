@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 
-from fedbus.bus.process.children import die_with_parent
+from fedbus.bus.process.children import die_with_parent, kill_and_close
 from fedbus.tools.system.launching import OWN
 
 NICENESS = 10
@@ -38,9 +38,7 @@ async def side_program(
         process.stdin.close()
         yield process, process.stdout
     finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
+        await kill_and_close(process)
 
 
 @contextmanager

@@ -14,6 +14,7 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server, find_nats_
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, PortTakenError, ServerStartError, StoreLockedError
+from fedbus.bus.process.children import kill_and_close
 from fedbus.bus.process.throttled_log import REMIND_S
 from tests.broker.bus.conftest import failed
 from tests.conftest import wait_for
@@ -89,8 +90,7 @@ asyncio.run(main())
     assert parent.stdout is not None
     broker = int(await asyncio.wait_for(parent.stdout.readline(), 20))
     os.kill(broker, 0)
-    parent.kill()
-    await parent.wait()
+    await kill_and_close(parent)
     # The store is unlocked as soon as both processes have ended.
     async with asyncio.timeout(10):
         await wait_for(lambda: not _is_alive(broker))

@@ -15,6 +15,7 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.runtime.connection import InstanceInfo, shared_connection
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
+from fedbus.bus.process.children import kill_and_close
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import event_subject
 from tests.conftest import wait_for
@@ -65,12 +66,12 @@ async def see_the_snippets_work(bus: Bus, login: dict[str, str], unique_run: str
         assert f"ev.{unique_run}.round.started." in (await probe).decode()
         starter = await start(starting, login, unique_run)
         async with asyncio.timeout(20):
-            assert await starter.wait() == 0
+            await starter.communicate()
+            assert starter.returncode == 0
             stored = await wait_for(lambda: bus.find(event_subject(wanted)))
             line = ""
             while "round.started.1 " not in line:
                 line = (await watcher.stdout.readline()).decode()
         assert stored.event.data == wanted
     finally:
-        watcher.kill()
-        await watcher.wait()
+        await kill_and_close(watcher)

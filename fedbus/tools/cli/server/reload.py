@@ -12,6 +12,7 @@ from watchfiles import awatch
 
 from fedbus.agents.core.extensions import extension_modules
 from fedbus.agents.runtime.bundled_files import PACKAGES
+from fedbus.bus.process.children import kill_and_close
 from fedbus.tools.system import AGENTS
 from fedbus.tools.system.local_system import System, role_of
 
@@ -68,7 +69,10 @@ async def _build_dashboard() -> None:
     process = await asyncio.create_subprocess_exec(
         npm, "run", "build", cwd=DASHBOARD_FOLDER, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE
     )
-    _, problem = await process.communicate()
+    try:
+        _, problem = await process.communicate()
+    finally:
+        await kill_and_close(process)
     if process.returncode:
         log.error("building the dashboard failed:")
         for line in problem.decode(errors="replace").strip().splitlines():
