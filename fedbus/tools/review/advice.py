@@ -84,6 +84,11 @@ class Adviser:
             changed=changed,
         )
 
+    def is_complete(self, corrections: Mapping[str, Correction]) -> bool:
+        """Return whether a person has labelled every photo."""
+        checked = {photo for photo, newest in corrections.items() if self.class_of(newest)}
+        return all(entry.given_by == "folder" or entry.photo in checked for entry in self.entries)
+
     def labels_of(self, advice: Advice) -> list[str | None]:
         """Return the names of the guesses."""
         return [None if guess is None else self.run.classes[guess] for guess in advice.guesses]

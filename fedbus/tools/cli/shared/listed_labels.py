@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.bus.interface import EventBus
 from fedbus.data.dataset import DatasetManifest
 from fedbus.tools.cli.shared.console import print_notice
+from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.from_run import list_if_possible
 from fedbus.tools.review.label_list import LabelList
@@ -28,7 +30,19 @@ async def listed_labels(bus: EventBus, started: RunStarted) -> list[str]:
     labels = await list_if_possible(bus, started, print_notice)
     if labels is None:
         return []
+    try:
+        return await asyncio.to_thread(lines_about, labels)
+    except LabelListError as error:
+        print_notice(error.with_hint)
+        return []
+
+
+def lines_about(labels: LabelList) -> list[str]:
+    """Return where the labels are, and what is left to check."""
+    with labels.opened() as store, store.locked():
+        is_complete = adviser_of(store).is_complete(store.corrections())
+    advice = "All are by a person. Change any" if is_complete else "Check the first twenty"
     return [
-        f"{labels.path}: the photos' labels. Check the first twenty there or on a page, and run this command again:",
+        f"{labels.path}: the photos' labels. {advice} there or on a page, and run this command again:",
         f"  {labels.review_command}",
     ]
