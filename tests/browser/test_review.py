@@ -124,6 +124,8 @@ async def test_one_key_or_click_corrects_confirms_or_undoes(page: Page) -> None:
 
         # The address has lost its token.
         await page.reload()
+        await expect(page.locator(".list [aria-current=true]")).to_have_text("apple 3")
+        await page.get_by_role("button", name="Unchecked").click()
         await expect(tiles).to_have_count(10)
         await page.get_by_role("button", name="All by class").click()
         await expect(page.locator(".section")).to_have_text(["apple3", "pear4", "leek5"])

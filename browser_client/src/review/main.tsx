@@ -7,6 +7,7 @@ import { App, Failure, Header } from './app';
 import { type Server, Session } from './session';
 import { Thumbnails } from './thumbnail';
 import { handedOver, Unsaved } from './unsaved';
+import type { View } from './views';
 import { baseName } from './wording';
 
 /** Milliseconds between attempts to reach a server that has failed. */
@@ -43,6 +44,17 @@ const server: Server = {
   save: (corrections) => api().post(path, corrections, Saved).catch(reworded),
 };
 
+/** Let a reload return to this view. Safari limits how often a page may change its history. */
+function keepView(view: View): void {
+  if (JSON.stringify(view) !== JSON.stringify(history.state)) history.replaceState(view, '');
+}
+
+function keptView({ classes }: Review): View | null {
+  const view = history.state as View | null;
+  // A later run may lack the class.
+  return view?.kind === 'class' && !classes.includes(view.name) ? null : view;
+}
+
 async function start(): Promise<void> {
   const review = await server.load();
   const photos = new Set(review.photos.map(({ id }) => id));
@@ -52,12 +64,15 @@ async function start(): Promise<void> {
   if (handed.length > 0 && known.length === 0) throw new Error(OTHER_LIST);
   for (const correction of known) unsaved.add(correction);
   // A copied link must not contain the token.
-  history.replaceState(null, '', location.pathname + location.search);
+  history.replaceState(history.state, '', location.pathname + location.search);
 
   const thumbnails = new Thumbnails((photo, isLarge) => api().file(`${path}/${photo}${isLarge ? '?large' : ''}`));
-  const draw = (): void => render(<App session={session} thumbnails={thumbnails} />, root);
+  const draw = (): void => {
+    keepView(session.view);
+    render(<App session={session} thumbnails={thumbnails} />, root);
+  };
   const session: Session = new Session(server, review, unsaved, draw);
-  draw();
+  session.open(keptView(review) ?? session.view);
   void session.save();
   addEventListener('focus', () => void session.refresh());
   setInterval(() => {
