@@ -38,7 +38,7 @@ async def listed_labels(bus: EventBus, started: RunStarted) -> list[str]:
 
 
 def lines_about(labels: LabelList) -> list[str]:
-    """Return where the labels are, and what is left to check."""
+    """Return the path of the list with the next step, and the command of its page."""
     with labels.opened() as store, store.locked():
         is_complete = adviser_of(store).is_complete(store.corrections())
     advice = "All are by a person. Change any" if is_complete else "Check the first twenty"

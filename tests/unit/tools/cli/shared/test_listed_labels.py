@@ -1,4 +1,4 @@
-"""What a command says about its run's label list."""
+"""A command's lines about the label list of its run."""
 
 from fedbus.tools.cli.shared.listed_labels import lines_about
 from fedbus.tools.review.photos import photo_id
