@@ -79,10 +79,11 @@ class NatsClient(Client):
                 transport.close()
 
     async def _connect_to_server(self, s: Any) -> None:
-        """Open the socket, and let it receive in large parts."""
+        """Open the socket, and adapt its transport."""
         await super()._connect_to_server(s)
         if isinstance(self._transport, TcpTransport):
             _receive_in_large_parts(self._transport)
+            _ignore_other_waiters(self._transport)
 
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
         """Send the login only over TLS if one of the addresses begins with ``tls://``, also when reconnecting.
@@ -111,6 +112,19 @@ def _receive_in_large_parts(transport: Any) -> None:
     transport.read = lambda size: read(max(size, _READ_BYTES))
     # With nats-py's limit, asyncio would pause and resume the socket several times for each chunk.
     transport._io_reader._limit = _READ_BYTES
+
+
+def _ignore_other_waiters(transport: Any) -> None:
+    """Keep the cancellation of one task that waits for a socket's end from cancelling the others.
+
+    They share one future. nats-py's ``close`` cancels the task that reconnects, and then waits for that future itself.
+    """
+
+    async def wait_closed() -> None:
+        with contextlib.suppress(asyncio.CancelledError):
+            await TcpTransport.wait_closed(transport)  # type: ignore[no-untyped-call]
+
+    transport.wait_closed = lambda: cancellable(wait_closed())
 
 
 async def cancellable[T](call: Awaitable[T]) -> T:
