@@ -277,7 +277,7 @@ MODULES = {
             "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
             "WEAK_ACCURACY": ("A labeller below this accuracy gets a warning.", WEAK_ACCURACY),
             "LITTLE_LEFT": ("A model with this accuracy gets no advice on its labels.", LITTLE_LEFT),
-            "LARGE_GAP": ("From this size on, the page says if chance explains a gap.", LARGE_GAP),
+            "LARGE_GAP": ("A gap in accuracy this large gets a note if it is not significant.", LARGE_GAP),
             "FEW_LABELS": ("A new class with fewer labels gets a warning.", FEW_LABELS),
             "LOPSIDED_SHARE": ("Labels are lopsided if this share of them is clearly in excess.", LOPSIDED_SHARE),
             "NAMED_CLASSES": ("Most classes that a warning names.", NAMED_CLASSES),

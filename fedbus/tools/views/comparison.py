@@ -27,7 +27,7 @@ WEAK_ACCURACY = 0.8
 LITTLE_LEFT = 0.95
 """A model with this accuracy gets no advice on how to improve its labels."""
 LARGE_GAP = 0.05
-"""A gap of this size looks real, so the summary says if chance explains it."""
+"""If two accuracies differ by at least this much, but not significantly, the summary says that this can be chance."""
 ADVICE_ON_LABELS = (
     "correct labels on the review page, sort a few photos of each class into train/CLASS/, or try another labeller"
 )

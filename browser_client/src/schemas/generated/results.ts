@@ -22,7 +22,7 @@ export const BETTER_RECALL = 1.1;
 export const WEAK_ACCURACY = 0.8;
 /** A model with this accuracy gets no advice on its labels. */
 export const LITTLE_LEFT = 0.95;
-/** From this size on, the page says if chance explains a gap. */
+/** A gap in accuracy this large gets a note if it is not significant. */
 export const LARGE_GAP = 0.05;
 /** A new class with fewer labels gets a warning. */
 export const FEW_LABELS = 5;
