@@ -271,7 +271,7 @@ class Bus:
 
     @contextlib.asynccontextmanager
     async def follow(
-        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
+        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True, essential: bool = False
     ) -> AsyncIterator[AsyncIterator[Stored | CaughtUp]]:
         """Iterate over the events that match ``filter``, in stream order.
 
@@ -282,9 +282,13 @@ class Bus:
             filter: one or several NATS subjects, with wildcards. ``fedbus.bus.schemas.subjects`` builds them.
             after: skip all events up to this sequence.
             live: continue with new events. Without it, the iterator ends after ``CaughtUp``.
+            essential: a run depends on this reader, so it may use the consumers that are kept from watchers.
+
+        Raises:
+            TooManyWatchersError: the reader is ``live`` and not ``essential``, and the broker has too many of these.
         """
         filters = (filter,) if isinstance(filter, str) else tuple(filter)
-        reader = EventReader(self.connection, filters, after=after, live=live, checks=self.checks)
+        reader = EventReader(self.connection, filters, after=after, live=live, essential=essential, checks=self.checks)
         try:
             yield reader
         finally:

@@ -102,6 +102,15 @@ class BrokerOutdatedError(BrokerUnavailableError):
     code = "broker_outdated"
 
 
+class TooManyWatchersError(FedbusError):
+    """So many programs and pages follow events that the broker keeps its remaining consumers for agents.
+
+    Runs go on. Close some dashboards or `fedbus watch`, and try again. See [limits](../start/limits.md).
+    """
+
+    code = "too_many_watchers"
+
+
 class ServerTooOldError(BrokerUnavailableError):
     """fedbus needs nats-server 2.10 or later ([why](../operate/scale_out.md#your-own-nats-server)).
 

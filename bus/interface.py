@@ -164,11 +164,12 @@ class EventBus(Protocol):
         """Return the sequence of the newest event of all runs, or 0."""
 
     def follow(
-        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
+        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True, essential: bool = False
     ) -> AbstractAsyncContextManager[AsyncIterator[Stored | CaughtUp]]:
         """Iterate over the events that match ``filter`` and have a sequence above ``after``.
 
-        The existing events come first, then ``CaughtUp``, and with ``live`` also new events as they arrive.
+        The existing events come first, then ``CaughtUp``, and with ``live`` also new events as they arrive. If a run
+        depends on the reader, it is ``essential``: a broker does not refuse it, however many others watch.
         """
 
 

@@ -16,6 +16,7 @@ from fedbus.agents.gateway.origins import as_origin
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT
 from fedbus.agents.runtime.settings import TextList
+from fedbus.bus.broker.consumer_slots import MAX_WATCHERS
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.schemas.payload import OPERATOR
 
@@ -86,9 +87,12 @@ class GatewaySettings(BaseSettings, Limits):
     url_file: Path | None = Field(
         default=None, description="file to which the gateway writes its address when it listens"
     )
-    max_watchers: int = Field(default=64, ge=0, le=10_000, description="open event feeds")
+    max_watchers: int = Field(default=64, ge=0, le=MAX_WATCHERS, description="open event feeds")
     max_token_watchers: int = Field(
-        default=16, ge=1, le=10_000, description="open event feeds for each token; without tokens, for all together"
+        default=16,
+        ge=1,
+        le=MAX_WATCHERS,
+        description="open event feeds for each token; without tokens, for all together",
     )
     max_failures: int = Field(
         default=30,

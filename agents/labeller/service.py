@@ -136,7 +136,7 @@ class Labeller:
         """
         # All runs that started before this position have ended.
         position = await find_start_position(self._bus)
-        async with self._bus.follow(events_of_type("run.started"), after=position.after) as items:
+        async with self._bus.follow(events_of_type("run.started"), after=position.after, essential=True) as items:
             async for item in items:
                 if isinstance(item, CaughtUp) or not isinstance(item.event.data, RunStarted):
                     continue
@@ -183,7 +183,7 @@ class Labeller:
         is_useless = asyncio.Event()
 
         async def follow() -> None:
-            async with self._bus.follow(events_of_type("run.finished", run)) as items:
+            async with self._bus.follow(events_of_type("run.finished", run), essential=True) as items:
                 async for item in items:
                     if not isinstance(item, CaughtUp):
                         break
@@ -363,7 +363,7 @@ async def _labelled_users(bus: EventBus, run: str) -> AsyncIterator[set[str]]:
     is_complete = asyncio.Event()
 
     async def follow() -> None:
-        async with bus.follow(events_of_type("images.labelled", run)) as items:
+        async with bus.follow(events_of_type("images.labelled", run), essential=True) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
                     is_complete.set()

@@ -82,7 +82,7 @@ class Follower:
         """Follow the stream until cancelled, from the first event of the oldest run that has not ended."""
         past = await find_start_position(self._bus)
         handler.begin(past)
-        async with self._bus.follow(EVENTS, after=past.after) as items:
+        async with self._bus.follow(EVENTS, after=past.after, essential=True) as items:
             queue = self._queue
             async with background(_fill(queue, items)):
                 while True:

@@ -27,7 +27,7 @@ from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError
 from fedbus.bus.process.throttled_log import REMIND_S, ThrottledLog
 
 CANCEL_AGAIN_S = 0.1
-"""Seconds between two cancellations of an attempt to connect, because nats-py 2.16 can swallow one."""
+"""Seconds between two cancellations of an attempt to connect, because nats-py 2.17 can swallow one."""
 GRACE_S = 15.0
 """Seconds for which a broker may lack events after a reconnect. A member of a cluster that has just started copies them
 from the others first."""
@@ -104,7 +104,7 @@ class Connector:
         finally:
             if not self._nc.is_connected:
                 await _cancel(connecting)
-                # nats-py 2.16 fails an assertion if the client never began to connect.
+                # nats-py 2.17 fails an assertion if the client never began to connect.
                 with contextlib.suppress(AssertionError):
                     await self._nc.close()
 
@@ -208,7 +208,7 @@ class BrokerLocator:
                 self._waiting_log.waits(f"the login of this process has changed to {latest.user}: restart it")
             elif latest != self.settings:
                 nc.set_server_pool(latest.servers)
-                # nats-py 2.16 reads the options for each attempt.
+                # nats-py 2.17 reads the options for each attempt.
                 nc.options.update(latest.login)
                 self.settings = latest
         except (ValueError, nats.errors.Error) as wrong:

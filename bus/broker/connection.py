@@ -85,6 +85,7 @@ class BrokerConnection:
         nc: the nats-py client. It is connected once ``connected()`` returns.
         js: its JetStream context.
         inboxes: receives replies that consist of several messages.
+        adding_watcher: the lock of ``consumer_slots.add_for_watcher``.
         losses: how often the connection was lost. Requests that were sent before a loss get no reply.
         retries: how often a request was repeated.
         stalled_writes: the writes that fail although the broker is connected.
@@ -104,6 +105,7 @@ class BrokerConnection:
         self.nc = NatsClient()
         self.js: JetStreamContext = self.nc.jetstream()
         self.inboxes = Inboxes(self.nc)
+        self.adding_watcher = asyncio.Lock()
         self.losses = 0
         self.retries = 0
         self.stalled_writes = StalledWrites()
@@ -162,7 +164,7 @@ class BrokerConnection:
         """Flush and close the connection, without waiting for a broker that cannot be reached."""
         await self._stop_resuming()
         if self.is_up:
-            # Do not drain: messages are no longer read, and nats-py 2.16 logs a traceback if a drain is cut short.
+            # Do not drain: messages are no longer read, and nats-py 2.17 logs a traceback if a drain is cut short.
             await best_effort(self.nc.flush())
         # Closing can fail if the broker has closed the socket already.
         await best_effort(self.nc.close())
@@ -284,7 +286,7 @@ class BrokerConnection:
         After that, messages from any client of this broker reach a new subscription. Replies to this client's own
         requests do not need the wait, because the broker processes the subscription first.
         """
-        # nats-py 2.16 sends a PING before the data that is still in its buffer. The first flush makes sure that the
+        # nats-py 2.17 sends a PING before the data that is still in its buffer. The first flush makes sure that the
         # buffer is written, and the second one comes after it.
         for _ in range(2):
             await self.persist(self.nc.flush)
@@ -345,7 +347,7 @@ class BrokerConnection:
         return info
 
     async def describe_stream(self, stream: str, options: dict[str, Any], *, resuming: bool = False) -> dict[str, Any]:
-        """Return the leader's full description of a stream. ``StreamInfo`` of nats-py 2.16 leaves out parts of it.
+        """Return the leader's full description of a stream. ``StreamInfo`` of nats-py 2.17 leaves out parts of it.
 
         A replica that has no leader answers with its own state, which may be old. So does a leader that is cut off from
         the majority. Both replies count as an outage.
@@ -416,7 +418,7 @@ class BrokerConnection:
         """Handle an error that nats-py reports apart from any request: a denial, or a failure to connect."""
         self._connector.record_error(error)
         if denied := _DENIAL.search(str(error)):
-            # nats-py 2.16 converts the error to lower case.
+            # nats-py 2.17 converts the error to lower case.
             subject = denied[2].lower()
             if denied[1].lower() == "subscription":
                 if is_own_inbox(self.user, subject):

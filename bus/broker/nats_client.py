@@ -55,7 +55,7 @@ class NatsClient(Client):
 
     @property
     def greeting(self) -> dict[str, Any]:
-        """The fields of the server's INFO line, of which nats-py 2.16 makes only a few public."""
+        """The fields of the server's INFO line, of which nats-py 2.17 makes only a few public."""
         return self._server_info
 
     @property
@@ -88,7 +88,7 @@ class NatsClient(Client):
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
         """Send the login only over TLS if one of the addresses begins with ``tls://``, also when reconnecting.
 
-        nats-py 2.16 lets the server decide whether to encrypt, and may send the password in plain text.
+        nats-py 2.17 lets the server decide whether to encrypt, and may send the password in plain text.
         """
         # One address with tls:// counts for all, because other addresses of the same cluster often have no scheme.
         if initial_connection and any(server.uri.scheme == "tls" for server in self._server_pool):
@@ -102,7 +102,7 @@ class NatsClient(Client):
 
     @staticmethod
     def _parse_header_lines(raw: bytes) -> dict[str, str]:
-        # Every stored event has headers, and nats-py 2.16 checks each character of their names in Python.
+        # Every stored event has headers, and nats-py 2.17 checks each character of their names in Python.
         return {name.decode(): value.rstrip().decode("utf-8", "replace") for name, value in _HEADER.findall(raw)}
 
 

@@ -62,6 +62,27 @@ AGENT_CONSUMERS = 4
 """Numbered consumers of ``reader``, and of each agent's role. Every name lengthens the other roles' denied subjects,
 which a hub sends to its edges in one line of the protocol."""
 _API = "$JS.API"
+
+
+def _in_both_forms(kind: str, rest: str) -> list[str]:
+    """Return a subject of a consumer without and with a domain and an account's hash, which nats-server 2.16 adds."""
+    return [f"$JS.{kind}.{rest}", f"$JS.{kind}.*.*.{rest}"]
+
+
+def _acknowledgements(stream: str, consumer: str) -> list[str]:
+    """Return the subjects that acknowledge a consumer's messages. They end in five numbers, or more in the long form.
+
+    With fewer tokens, the wildcards of the long form would also match the short form of other consumers.
+    """
+    short, long = _in_both_forms("ACK", f"{stream}.{consumer}.*.*.*.*")
+    return [f"{short}.*", f"{long}.>"]
+
+
+def _flow_control(stream: str, consumer: str) -> list[str]:
+    """Return the subjects on which a client lets a push consumer go on."""
+    return _in_both_forms("FC", f"{stream}.{consumer}.*")
+
+
 _SHARED_SUBJECTS = (
     f"{_API}.STREAM.INFO.*",
     f"{_API}.STREAM.MSG.GET.{DELETION_STREAM}",
@@ -90,7 +111,7 @@ _INSPECTION = (
                 f"{_API}.CONSUMER.{verb}.{stream}.>"
                 for verb in ("CREATE", "DURABLE.CREATE", "INFO", "MSG.NEXT", "DELETE")
             ),
-            f"$JS.ACK.{stream}.>",
+            *_acknowledgements(stream, "*"),
         )
     ),
 )
@@ -160,7 +181,7 @@ def denied_subjects(role: str) -> list[str]:
     subjects = []
     for other in other_roles:
         for name in (other, *numbered_consumers(other)):
-            subjects += _consumer_requests("*", name)
+            subjects += [*_consumer_requests("*", name), *_in_both_forms("ACK", f"*.{name}.>")]
     return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == EDGE else subjects
 
 
@@ -181,7 +202,6 @@ def _consumer_requests(stream: str, name: str) -> list[str]:
     return [
         *(f"{_API}.CONSUMER.{verb}.{stream}.{name}" for verb in ("CREATE", "DURABLE.CREATE", "MSG.NEXT", "DELETE")),
         f"{_API}.CONSUMER.CREATE.{stream}.{name}.>",
-        f"$JS.ACK.{stream}.{name}.>",
     ]
 
 
@@ -195,7 +215,7 @@ def _bucket_requests(role: str, bucket: BucketRights) -> list[str]:
         # Stock clients get an object through a temporary consumer. Only the operator may list their random names.
         subjects += [f"{_API}.CONSUMER.CREATE.{stream}", f"{_API}.CONSUMER.CREATE.{stream}.>"]
         # Without replies to flow control, a download stalls after a few megabytes.
-        subjects += [f"{_API}.CONSUMER.DELETE.{stream}.*", f"$JS.FC.{stream}.>"]
+        subjects += [f"{_API}.CONSUMER.DELETE.{stream}.*", *_flow_control(stream, "*")]
     if bucket.may_write(role):
         # New metadata of an object does not replace older metadata. fedbus uses the one that matches the bytes.
         subjects += [f"$O.{bucket.name}.C.{role}.>", f"$O.{bucket.name}.M.>"]
@@ -233,13 +253,12 @@ def _own_consumers(role: str) -> list[str]:
     subjects = []
     for name in names:
         for stream in (EVENT_STREAM, DLQ_STREAM):
-            subjects.append(f"{_API}.CONSUMER.INFO.{stream}.{name}")
+            subjects += [f"{_API}.CONSUMER.INFO.{stream}.{name}", *_acknowledgements(stream, name)]
             if role == EDGE:
                 # With a wildcard, allow no more than fedbus's own workers need.
                 subjects += [f"{_API}.CONSUMER.{verb}.{stream}.*" for verb in ("DURABLE.CREATE", "MSG.NEXT")]
-                subjects.append(f"$JS.ACK.{stream}.*.>")
             else:
-                subjects += [*_consumer_requests(stream, name), f"$JS.FC.{stream}.{name}.*"]
+                subjects += [*_consumer_requests(stream, name), *_flow_control(stream, name)]
         # These record that the consumer has given up on an event, and that it has handled one after a retry.
         subjects += [dlq_filter("given_up", name), dlq_filter("handled", name)]
     return subjects

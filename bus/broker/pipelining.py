@@ -46,7 +46,7 @@ class Publication:
 class Pipeline:
     """Publishes many messages, and receives all acknowledgements on one inbox.
 
-    nats-py 2.16 has ``publish_async`` for this, but its future never completes if the broker refuses the message.
+    nats-py 2.17 has ``publish_async`` for this, but its future never completes if the broker refuses the message.
     """
 
     def __init__(self, connection: BrokerConnection) -> None:
@@ -83,7 +83,7 @@ class Pipeline:
             del self._waiting[token]
             future.set_exception(error)
         if task and task.cancelling() > earlier_cancels:
-            # nats-py 2.16 ignores a cancellation while it flushes a full buffer. Wait for the acknowledgement before
+            # nats-py 2.17 ignores a cancellation while it flushes a full buffer. Wait for the acknowledgement before
             # raising it, so that the broker has usually stored or refused the message by then.
             await asyncio.wait([future], timeout=_CANCELLED_ACK_S)
             self.forget([future])

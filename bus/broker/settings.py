@@ -123,7 +123,7 @@ class BusSettings(BaseSettings):
         return {key: value for key, value in options.items() if value is not None}
 
     def check_credentials(self) -> None:
-        """Check that ``creds`` can be used. With an invalid file, nats-py 2.16 would never return.
+        """Check that ``creds`` can be used. With an invalid file, nats-py 2.17 would never return.
 
         The file is not checked if there is also a token, user or password.
 
@@ -155,7 +155,7 @@ class BusSettings(BaseSettings):
 def _addresses(url: str) -> list[str]:
     """Return the addresses in ``NATS_URL``.
 
-    Schemes are converted to lower case, because nats-py 2.16 takes a scheme in capitals for a host.
+    Schemes are converted to lower case, because nats-py 2.17 takes a scheme in capitals for a host.
     """
     parts = [address.strip().partition("://") for address in url.split(",") if address.strip()]
     return [f"{first.lower()}://{rest}" if separator else first for first, separator, rest in parts]

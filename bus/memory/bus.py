@@ -84,7 +84,7 @@ class MemoryBus:
 
     @contextlib.asynccontextmanager
     async def follow(
-        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
+        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True, essential: bool = False
     ) -> AsyncIterator[AsyncIterator[Stored | CaughtUp]]:
         """Iterate over the events that match ``filter``: first those that exist, then ``CaughtUp``, then new ones."""
         filters = (filter,) if isinstance(filter, str) else tuple(filter)

@@ -16,12 +16,14 @@ import contextlib
 import logging
 from collections import deque
 from collections.abc import AsyncIterator
+from functools import partial
 
 import nats.errors
 from nats.aio.msg import Msg
 from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
 
 from fedbus.bus.broker.connection import BrokerConnection
+from fedbus.bus.broker.consumer_slots import add_essential, add_for_watcher, release
 from fedbus.bus.broker.direct_get import is_broker_reply
 from fedbus.bus.broker.erasure import erased_sequences
 from fedbus.bus.broker.stream_contents import find_lost_sequences, stream_state
@@ -37,7 +39,7 @@ from fedbus.bus.stream.valid_events import event_in
 BATCH_EVENTS = 512
 """Events that are requested at a time."""
 INACTIVE_S = 60.0
-"""Seconds after which the broker deletes a reader's unused consumer. Agents have no permission to delete it."""
+"""Seconds after which the broker deletes the consumer of a reader that was killed."""
 MAX_GAP_EVENTS = 1_000
 """Maximum number of events in a gap that are requested from the stream's leader. Older events are skipped."""
 IDLE_S = 3.0
@@ -83,12 +85,14 @@ class EventReader:
         *,
         after: int,
         live: bool,
+        essential: bool = False,
         checks: ForeignChecks | None = None,
     ) -> None:
         self._checks = checks
         self._connection = connection
         self._filters = filters
         self._live = live
+        self._add = add_for_watcher if live and not essential else add_essential
         self._last = after
         """Sequence of the last event that was read."""
         self._caught_up = False
@@ -271,8 +275,8 @@ class EventReader:
             self._target = await self._newest()
             if self._filters != (EVENTS,):
                 await self._report_known_losses()
-        name = await self._connection.persist(self._add_consumer)
         async with contextlib.AsyncExitStack() as opening:
+            name = await self._add(self._connection, partial(self._add_consumer, opening))
             reader = PullReader(self._connection, EVENT_STREAM, name)
             self._reader = await opening.enter_async_context(reader.subscribed())
             self._open = opening.pop_all()
@@ -288,8 +292,8 @@ class EventReader:
         for sequence in lost[:MAX_GAP_EVENTS]:
             self._report_missing(sequence)
 
-    async def _add_consumer(self) -> str:
-        """Add a consumer under a new name, and return the name.
+    async def _add_consumer(self, opened: contextlib.AsyncExitStack) -> str:
+        """Add a consumer under a new name, which lasts until ``opened`` closes. Return the name.
 
         A cluster can place a consumer on a broker that is cut off. Another attempt with the same name would stay there.
         """
@@ -304,11 +308,13 @@ class EventReader:
             mem_storage=True,
             num_replicas=1,
         )
+        # The broker creates the consumer even if this call is cancelled.
+        opened.push_async_callback(release, self._connection, config)
         await self._connection.js.add_consumer(EVENT_STREAM, config)
         return name
 
     async def close(self) -> None:
-        """Unsubscribe from the consumer. The next read creates another one that continues after the last event."""
+        """Release the consumer. The next read creates another one that continues after the last event."""
         self._reader = None
         self._ready.clear()
         await self._open.aclose()

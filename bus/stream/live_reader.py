@@ -43,8 +43,8 @@ class LiveReader[M: Live]:
         it a moment later.
         """
         subscription = await self._connection.nc.subscribe(self._subject, cb=self._receive)
-        await self._connection.wait_until_processed()
         try:
+            await self._connection.wait_until_processed()
             with self._connection.notifying(self):
                 yield self
         finally:

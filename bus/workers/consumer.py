@@ -14,6 +14,7 @@ from nats.js.api import ConsumerConfig
 from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.connection import BrokerConnection
+from fedbus.bus.broker.consumer_slots import add_essential
 from fedbus.bus.broker.nats_client import cancellable
 from fedbus.bus.broker.nats_errors import DELETING_CODES
 from fedbus.bus.errors import MalformedEventError
@@ -149,7 +150,7 @@ class PullConsumer:
 
     async def ensure(self) -> None:
         """Create the consumer, or update the configuration of an existing one."""
-        await self.connection.persist(lambda: self.connection.js.add_consumer(self.stream, self._config))
+        await add_essential(self.connection, lambda: self.connection.js.add_consumer(self.stream, self._config))
 
     async def _deliver(self, message: Msg) -> EventDelivery | None:
         """Parse a message for the worker. Send a malformed one to the DLQ, and return None for it."""

@@ -275,7 +275,7 @@ class CoreDriver:
         start = await find_start_position(self.bus)
         self.runs.begin(start.after)
         self._start_cancellable(self._recall())
-        async with self.bus.follow(EVENTS, after=start.after) as items:
+        async with self.bus.follow(EVENTS, after=start.after, essential=True) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
                     self.core.pool.caught_up()

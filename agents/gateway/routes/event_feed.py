@@ -21,6 +21,7 @@ from fedbus.agents.core.schemas.events import Progress
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT, address_of, refusal
 from fedbus.bus.client import CaughtUp
+from fedbus.bus.errors import TooManyWatchersError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import NAME_PATTERN
@@ -38,6 +39,8 @@ _HEADERS = [
     # Without it, nginx holds events back until its buffer is full.
     (b"x-accel-buffering", b"no"),
 ]
+_BROKER_FULL = b": the broker has too many watchers [too_many_watchers]\nretry: 10000\n\n"
+"""The end of a feed that other gateways and programs have left no consumer. The reader comes back in ten seconds."""
 _SEQUENCE = re.compile(r"\d{1,15}")
 
 
@@ -92,8 +95,11 @@ class EventFeed:
             await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
             if scope["method"] == "HEAD":
                 await send({"type": "http.response.body", "body": b""})
-            else:
+                return
+            try:
                 await self._feed(run, since, scope, token_ended, receive, send)
+            except TooManyWatchersError:
+                await send({"type": "http.response.body", "body": _BROKER_FULL})
 
     async def _is_unknown(self, run: str, grant: Grant, *, waits: bool) -> bool:
         """Return whether this reader is told that the run does not exist."""

@@ -182,7 +182,7 @@ class Lesson:
         counted: list[UpdateSubmitted] = []
         is_planned = False
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(AGENTS_S) as timeout, self._bus.follow(events_of(run)) as items:
+            async with asyncio.timeout(AGENTS_S) as timeout, self._bus.follow(events_of(run), essential=True) as items:
                 async for item in items:
                     if not isinstance(item, Stored):
                         continue

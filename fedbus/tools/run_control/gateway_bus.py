@@ -240,7 +240,7 @@ class GatewayBus:
         return newest.sequence if newest else 0
 
     def follow(
-        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
+        self, filter: str | Sequence[str], *, after: int = 0, live: bool = True, essential: bool = False
     ) -> contextlib.aclosing[AsyncGenerator[Stored | CaughtUp]]:
         """Iterate over the events that match ``filter``. With ``live``, the filter has to name exactly one run."""
         filters = [filter] if isinstance(filter, str) else list(filter)

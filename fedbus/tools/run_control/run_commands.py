@@ -180,7 +180,7 @@ async def _check_refusal(bus: EventBus, run: str) -> None:
         RunRefusedError: the labeller has ended the run.
     """
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(REFUSAL_S), bus.follow(events_of(run)) as items:
+        async with asyncio.timeout(REFUSAL_S), bus.follow(events_of(run), essential=True) as items:
             async for item in items:
                 if isinstance(item, Stored) and isinstance(item.event.data, ImagesLabelled):
                     return

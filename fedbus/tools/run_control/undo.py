@@ -223,7 +223,7 @@ async def _wait_until_planned(bus: EventBus, run: str, number: int) -> None:
     """Wait until a round is planned, but at most ``PLANNED_WAIT_S`` seconds."""
     subject = filter_of(RoundPlanned, run=run, round=str(number))
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(PLANNED_WAIT_S), bus.follow(subject) as items:
+        async with asyncio.timeout(PLANNED_WAIT_S), bus.follow(subject, essential=True) as items:
             async for item in items:
                 if isinstance(item, Stored):
                     return

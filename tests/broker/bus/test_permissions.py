@@ -232,6 +232,10 @@ async def test_a_role_can_neither_change_nor_delete_nor_empty_the_consumers_of_o
                 for verb in ("CREATE", "DURABLE.CREATE", "DELETE", "MSG.NEXT", "UNPIN", "PAUSE")
             ]
             forbidden += [f"$JS.API.CONSUMER.CREATE.{stream}.{other}.ev.x", f"$JS.ACK.{stream}.{other}.1.1.1.1.0"]
+            forbidden += [f"$JS.ACK.{domain}.hash.{stream}.{other}.1.1.1.1.0" for domain in ("_", "hub")]
+            # This is the short form for another's consumer, in which the role poses as the long form's consumer.
+            forbidden.append(f"$JS.ACK.{stream}.{other}.{stream}.{role}.1.1.0")
+            forbidden += [f"$JS.FC.{stream}.{other}.x", f"$JS.FC._.hash.{stream}.{other}.x"]
         forbidden.append(f"$O.objects.C.{other}.upload")
     forbidden.append("$O.objects.C.upload")
     if role != OPERATOR:

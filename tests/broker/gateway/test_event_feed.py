@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 
 import httpx2
 import pytest
 
 from fedbus.agents.core.schemas.events import Progress, RoundStarted
+from fedbus.bus.broker import consumer_slots
+from fedbus.bus.schemas.subjects import EVENT_STREAM
 from tests.broker.gateway.conftest import Gateway, feed
 from tests.conftest import wait_for
 
@@ -79,3 +82,32 @@ async def test_a_reader_that_does_not_wait_gets_an_error_for_an_unknown_run(
     await gateway.bus.publish(gateway.started.model_copy(update={"run": "unknown"}))
     async with feed(http, "/runs/unknown/events?wait=0") as messages:
         assert json.loads((await anext(messages))["data"])["type"] == "fedbus.run.started"
+
+
+async def test_readers_who_leave_at_once_do_not_disturb_the_gateway(
+    gateway: Gateway, http: httpx2.AsyncClient, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def consumers() -> int:
+        return (await gateway.bus.connection.stream_info(EVENT_STREAM)).state.consumer_count
+
+    async def only_agents_are_left() -> bool:
+        return await consumers() <= of_agents
+
+    of_agents, subscriptions = await consumers(), len(gateway.bus.connection.nc._subs)
+    for _ in range(100):
+        async with http.stream("GET", "/runs/shop/events") as response:
+            assert response.status_code == 200
+    await wait_for(only_agents_are_left, within_s=20)
+    await wait_for(lambda: len(gateway.bus.connection.nc._subs) <= subscriptions)
+    assert (gateway.bus.connection.losses, gateway.bus.connection.retries) == (0, 0)
+    assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == []
+
+
+async def test_a_feed_tells_its_reader_to_come_back_while_the_broker_is_full(
+    gateway: Gateway, http: httpx2.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(consumer_slots, "MAX_CONSUMERS", 1)
+    monkeypatch.setattr(consumer_slots, "WATCHER_WAIT_S", 0)
+    text = (await http.get("/runs/shop/events")).text
+    assert text.endswith("[too_many_watchers]\nretry: 10000\n\n")
+    assert "data:" not in text
