@@ -64,6 +64,7 @@ FAILED = EvaluationFailed(run=RUN, round=1, model=model_of(1).sha256, reason="no
 DROPPED = RoundFailed(run=RUN, round=1, reason="the operator went back", code="went_back")
 CANCELLED = RunFinished(run=RUN, status="cancelled", rounds=1)
 EVE = Removal(visitors=("eve",))
+EVE_AFTER_1 = Removal(visitors=("eve",), fallback=1)
 
 CHOICES: dict[str, tuple[Story, int, dict[int, str]]] = {
     "from 60 to 40 % of 40 examples": (Story().rounds(0.4), 0, {1: "worse"}),
@@ -87,6 +88,32 @@ CHOICES: dict[str, tuple[Story, int, dict[int, str]]] = {
     "a removal from the shared model": (Story().rounds(0.9).rounds(0.6, without=EVE), 2, {}),
     "a removal that waits for a score": (Story().rounds(None).rounds(0.3, without=EVE).scored(1, 0.6), 2, {}),
     "a removal that does not help": (Story().rounds(0.2).rounds(0.3, without=EVE), 0, {1: "worse", 2: "worse"}),
+    "a removal behind a worse round": (
+        Story().rounds(0.8, 0.9, 0.2).rounds(0.3, without=EVE_AFTER_1),
+        1,
+        {3: "worse", 4: "worse"},
+    ),
+    "a removal's model beside its fallback": (
+        Story().rounds(0.7, 1, 0.2).rounds(0.7, without=EVE_AFTER_1),
+        4,
+        {3: "worse"},
+    ),
+    "a removal after the shared model": (
+        Story().rounds(0.8, 0.2).rounds(None, without=EVE_AFTER_1),
+        1,
+        {2: "worse", 3: "unevaluated"},
+    ),
+    "a late score of removed labels": (
+        Story().rounds(0.8, None, None).rounds(None, without=EVE_AFTER_1).scored(2, 0.9),
+        1,
+        {3: "unevaluated", 4: "unevaluated"},
+    ),
+    "a removal without a fallback": (Story().rounds(0.9, 0.2).rounds(0.3, without=EVE), 0, {2: "worse", 3: "worse"}),
+    "undoing a removal behind a worse round": (
+        Story().rounds(0.8, 0.9, 0.2).rounds(0.3, without=EVE_AFTER_1).back_to(2).rounds(0.1),
+        2,
+        {3: "worse", 4: "worse", 5: "worse"},
+    ),
 }
 """Each story with the round whose model pages get, and the models that are held back."""
 

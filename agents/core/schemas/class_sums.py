@@ -28,6 +28,9 @@ class Removal(Frozen):
     visitors: Annotated[tuple[Name, ...], Field(max_length=MAX_REMOVED)] = optional(
         (), "the clients whose labels so far no longer count; secure aggregation hides these parts"
     )
+    fallback: RoundNumber = optional(
+        0, "the round of a model from before these labels; pages get it while the new model is held back"
+    )
 
 
 class HeadCounts(Frozen):

@@ -6,7 +6,8 @@ pages have had. A comparison with only the last shared model would let many smal
 the newest model, so that a run can recover. A model's score can come after further rounds have ended.
 
 The operator can overrule the scores by going back to any model, or by a removal. Later models are then compared with
-the result.
+the result. If a removal's model also has rounds that are held back, it needs its score like any other. Until then,
+pages get an earlier model without the removed answers.
 
 The events alone decide, so gateways, views, exports and the garbage collector agree, also after a restart.
 ``browser_client/src/runs/model_choice.ts`` does the same for the dashboard.
@@ -135,6 +136,17 @@ class ModelChoice:
                 rounds[number] = gone_visitors
         return rounds
 
+    def models_before(self, first: int) -> Iterator[int]:
+        """Yield the rounds before ``first`` whose models pages may get again, the newest first, and at last 0."""
+        latest = first - 1
+        for number in self._ancestry(1):
+            if number <= latest and number not in self.held_back:
+                yield number
+            if removal := self.taken_out.get(number):
+                # The models between its fallback and a removal have answers that must not come back.
+                latest = min(latest, removal.fallback)
+        yield 0
+
     def _ancestry(self, first: int) -> Iterator[int]:
         """Yield the rounds that have led to the newest model, back to round ``first``."""
         number = self.newest
@@ -198,16 +210,21 @@ class ModelChoice:
             self._follow_removals()
 
     def _follow_removals(self) -> None:
-        """Share the models that differ from the shared one only by what the operator has taken out.
+        """Give pages a model without the answers that the operator has taken out, whatever its score is.
 
-        They need no score, because the operator wants those answers gone. The rounds ascend, so one pass follows a
-        whole chain of removals.
+        The rounds ascend, so one pass follows a whole chain of removals.
         """
-        for number in self.taken_out:
+        for number, removal in self.taken_out.items():
             model = self.models.get(number)
-            if model and model.parent == self.round and number > self._decided:
+            if model is None or number <= self._decided:
+                continue
+            if model.parent == self.round:
                 self._best = number
                 self._share(number)
+            elif self.round > removal.fallback:
+                # A request of another program can name a round without a model.
+                self._best = removal.fallback if removal.fallback in self.models else 0
+                self._share(self._best)
 
     def _share(self, number: int) -> None:
         self.round = number

@@ -171,12 +171,21 @@ export class ModelChoice {
     }
   }
 
-  /** Share the models that only take answers out of the shared one. Such a removal applies whatever its score is. */
+  /**
+   * Give pages a model without the answers that the operator has taken out, whatever its score is. That is the removal's
+   * own, or its `fallback` if it also has rounds that are held back.
+   */
   #followRemovals(): void {
-    for (const round of this.taken_out.keys()) {
-      if (this.models.get(round)?.parent === this.round && round > this.#decided) {
+    for (const [round, { fallback }] of this.taken_out) {
+      const model = this.models.get(round);
+      if (!model || round <= this.#decided) continue;
+      if (model.parent === this.round) {
         this.#best = round;
         this.#share(round);
+      } else if (this.round > fallback) {
+        // A request of another program can name a round without a model.
+        this.#best = this.models.has(fallback) ? fallback : 0;
+        this.#share(this.#best);
       }
     }
   }

@@ -42,7 +42,7 @@ class Undo:
         person = request.scope[GRANT].person
         chosen = await read_body(request, ChosenModel)
         await self._runs.as_operator(lambda bus: go_back(bus, run, chosen.round, by=person))
-        return JSONResponse({"said": f"{run} goes back to {name_of(chosen.round)}."}, 201)
+        return JSONResponse({"said": f"{run} went back to {name_of(chosen.round)}."}, 201)
 
     async def take_out(self, request: Request) -> Response:
         """Take the answers of rounds or visitors out of a run's class sums."""

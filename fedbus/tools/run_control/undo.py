@@ -3,7 +3,8 @@
 A run keeps the class sums of recent rounds and visitors apart, so such a *part* can be subtracted again.
 
 Both ways to undo are published as the request for the next round, and that request ends the open round. So they take
-effect without waiting for a visitor, and a replay of the run's events repeats them.
+effect without waiting for a visitor, and a replay of the run's events repeats them. Both return only once
+the agents have carried them out.
 """
 
 from __future__ import annotations
@@ -15,16 +16,25 @@ from collections.abc import Collection, Sequence
 
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.schemas.class_sums import MAX_REMOVED, Removal
-from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.events import (
+    ModelPublished,
+    RoundFailed,
+    RoundPlanned,
+    RoundStarted,
+    RunFinished,
+    RunStarted,
+    UpdateSubmitted,
+)
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.model_choice import CHOICE_EVENTS, ModelChoice
 from fedbus.agents.runtime.retention import KEPT_ROUNDS
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import ConflictingEventError, ObjectMissingError
+from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.audit import AuditEntry
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.run_control.accountability import local_user
@@ -37,6 +47,18 @@ ATTEMPTS = 5
 """Attempts to request the next round before the dispatcher or another operator does."""
 PLANNED_WAIT_S = 2.0
 """Seconds that an attempt waits for ``round.planned`` of a round that somebody else has requested."""
+DONE_WAIT_S = 30.0
+"""Seconds for the agents to carry out a request. With secure aggregation, the open round needs its helpers first."""
+
+
+class UndoPendingError(FedbusError):
+    """The request to go back or to take labels out is stored, but the agents have not carried it out yet.
+
+    Pages still have the earlier model. Do not repeat the request: it takes effect once the run goes on.
+    `fedbus watch RUN` says what the run waits for.
+    """
+
+    code = "undo_pending"
 
 
 async def go_back(bus: EventBus, run: str, choice: RoundChoice, *, by: str = "") -> tuple[int, int]:
@@ -50,6 +72,7 @@ async def go_back(bus: EventBus, run: str, choice: RoundChoice, *, by: str = "")
     Raises:
         ModelUnknownError: the run has no such model.
         RoundRefusedError: the run has no visitors or no further round, or no longer keeps that round's class sums.
+        UndoPendingError: the agents do not carry out the request.
     """
     started = await _open_visitor_run(bus, run)
     models = await find_models(bus, started)
@@ -59,13 +82,14 @@ async def go_back(bus: EventBus, run: str, choice: RoundChoice, *, by: str = "")
         await _keep_sums(bus, started, earlier)
     number = await _request_next_round(bus, run, base_model=models.models[earlier])
     await _record(bus, run, by, f"went back to {name_of(earlier)}")
+    await _wait_until_done(bus, run, number, RoundPlanned)
     return earlier, number
 
 
 async def take_out(
     bus: EventBus, run: str, *, rounds: Collection[int] = (), visitors: Collection[str] = (), by: str = ""
 ) -> str:
-    """Request a model without the answers of these rounds and visitors. Return a sentence on what happens now.
+    """Make a model without the answers of these rounds and visitors. Return a sentence on what pages have now.
 
     Args:
         visitors: their names in ``update.submitted``.
@@ -73,6 +97,7 @@ async def take_out(
 
     Raises:
         RoundRefusedError: the run has no class sums of visitors or no further round, or a part cannot be taken out.
+        UndoPendingError: the agents do not carry out the request.
     """
     started = await _open_visitor_run(bus, run)
     if not started.config.allows_revisions:
@@ -90,10 +115,26 @@ async def take_out(
         parts.check_round(earlier)
     for visitor in visitors:
         parts.check_visitor(visitor)
-    removal = Removal(rounds=tuple(sorted(set(rounds))), visitors=tuple(sorted(set(visitors))))
+    fallback = await _keep_fallback(bus, parts.choice, parts.first_round_of(rounds, visitors))
+    removal = Removal(rounds=tuple(sorted(set(rounds))), visitors=tuple(sorted(set(visitors))), fallback=fallback)
     number = await _request_next_round(bus, run, without=removal)
     await _record(bus, run, by, f"took out {parts_in(removal)}")
-    return f"round {number} of {run} takes out the labels of {parts_in(removal)}{parts.note_on(removal.visitors)}"
+    await _wait_until_done(bus, run, number, ModelPublished)
+    sentence = f"round {number} of {run} took out the labels of {parts_in(removal)}{parts.note_on(removal.visitors)}"
+    choice = (await _read_parts(bus, started)).choice
+    if choice.round < number:
+        sentence += f"; pages get {name_of(choice.round)} until a model without them scores well enough"
+    return sentence
+
+
+def removable_visitors(started: RunStarted, events: Sequence[Stored]) -> dict[str, list[int]]:
+    """Return the visitors that ``take_out`` accepts, each with its rounds. The latest visitor comes first."""
+    if not started.config.allows_revisions or protection_of(started.config).helpers:
+        return {}
+    parts = _Parts(started, events)
+    updates = (stored.event.data for stored in reversed(events))
+    visitors = dict.fromkeys(update.client for update in updates if isinstance(update, UpdateSubmitted))
+    return {visitor: sorted(rounds) for visitor in visitors if (rounds := parts.removable_rounds_of(visitor))}
 
 
 class _Parts:
@@ -135,11 +176,19 @@ class _Parts:
         rounds = self._rounds_of.get(visitor)
         if not rounds:
             raise RoundRefusedError(
-                f"{self._run} has no visitor {visitor!r}", hint="a round's page in the dashboard names its visitors"
+                f"{self._run} has no visitor {visitor!r}", hint=f"fedbus run show {self._run} lists its visitors"
             )
-        # Refuse if each of the visitor's rounds either cannot be changed, or has lost these answers already.
-        if all(visitor in self._removable[number] for number in rounds & self._removable.keys()):
+        if not self.removable_rounds_of(visitor):
             raise self._refusal(visitor, min(rounds))
+
+    def first_round_of(self, rounds: Collection[int], visitors: Collection[str]) -> int:
+        """Return the earliest round that loses answers if these checked parts are taken out."""
+        return min(set(rounds).union(*map(self.removable_rounds_of, visitors)))
+
+    def removable_rounds_of(self, visitor: str) -> set[int]:
+        """Return the visitor's rounds that can be changed, and still have the visitor's answers."""
+        changeable = self._rounds_of[visitor] & self._removable.keys()
+        return {number for number in changeable if visitor not in self._removable[number]}
 
     def note_on(self, visitors: Collection[str]) -> str:
         """Return a clause if some answers of these visitors are too old to be taken out, or else an empty text."""
@@ -183,6 +232,15 @@ async def _keep(bus: EventBus, ref: Ref) -> None:
     await bus.objects.put(await bus.objects.get(ref), media_type=ref.media_type, bucket=stored.bucket)
 
 
+async def _keep_fallback(bus: EventBus, choice: ModelChoice, first: int) -> int:
+    """Return the newest round before ``first`` whose model pages may get, and protect that from garbage collection."""
+    for number in choice.models_before(first):
+        with contextlib.suppress(ObjectMissingError):
+            await _keep(bus, choice.models[number].weights)
+            return number
+    return 0
+
+
 async def _keep_sums(bus: EventBus, started: RunStarted, number: int) -> None:
     """Protect the class sums behind a round's model from garbage collection, or raise RoundRefusedError if gone."""
     choice = (await _read_parts(bus, started)).choice
@@ -213,20 +271,36 @@ async def _request_next_round(
         try:
             await bus.publish(RoundStarted(run=run, round=number, base_model=base_model, without=without))
         except ConflictingEventError:
-            await _wait_until_planned(bus, run, number)
+            await _first_event(bus, [filter_of(RoundPlanned, run=run, round=str(number))], within_s=PLANNED_WAIT_S)
         else:
             return number
     raise RoundRefusedError(f"round {number} of {run} is already requested", hint="try again once it is planned")
 
 
-async def _wait_until_planned(bus: EventBus, run: str, number: int) -> None:
-    """Wait until a round is planned, but at most ``PLANNED_WAIT_S`` seconds."""
-    subject = filter_of(RoundPlanned, run=run, round=str(number))
+async def _wait_until_done(bus: EventBus, run: str, number: int, done: type[RoundPlanned | ModelPublished]) -> None:
+    """Wait for this event of a requested round. Raise an error if it does not come."""
+    of_round = [filter_of(kind, run=run, round=str(number)) for kind in (done, RoundFailed)]
+    match await _first_event(bus, [*of_round, filter_of(RunFinished, run=run)], within_s=DONE_WAIT_S):
+        case None:
+            raise UndoPendingError(
+                f"round {number} of {run} is requested, but pages have not changed within {DONE_WAIT_S:.0f} s",
+                hint=f"it takes effect once the run goes on; fedbus watch {run} says what that waits for",
+            )
+        case RoundFailed(reason=reason) | RunFinished(reason=reason):
+            raise RoundRefusedError(
+                f"round {number} of {run} has not changed the model: {reason or 'the run has ended'}",
+                hint=f"fedbus watch {run} shows which model pages have",
+            )
+
+
+async def _first_event(bus: EventBus, subjects: Sequence[str], *, within_s: float) -> Payload | None:
+    """Wait for an event on one of these subjects, and return it, or None after so many seconds."""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(PLANNED_WAIT_S), bus.follow(subject, essential=True) as items:
+        async with asyncio.timeout(within_s), bus.follow(subjects, essential=True) as items:
             async for item in items:
                 if isinstance(item, Stored):
-                    return
+                    return item.event.data
+    return None
 
 
 async def _record(bus: EventBus, run: str, by: str, detail: str) -> None:

@@ -110,7 +110,7 @@ FIELDS: dict[str, Any] = {
     "unlearned": CLASS_INDICES,
     "has_learned_nothing": True,
     "without": class_sums.Removal(
-        rounds=(1_000_000,) * class_sums.MAX_REMOVED, visitors=(NAME,) * class_sums.MAX_REMOVED
+        rounds=(1_000_000,) * class_sums.MAX_REMOVED, visitors=(NAME,) * class_sums.MAX_REMOVED, fallback=1_000_000
     ),
     "calibration": (GROUP,) * (fits.CALIBRATION_GROUPS * fits.MAX_FIT_CLASSES),
     "description": fits.RowsDescription(

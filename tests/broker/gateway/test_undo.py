@@ -21,7 +21,14 @@ from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import uploads_for
-from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RoundClosed, RoundFailed, UpdateSubmitted
+from fedbus.agents.core.schemas.events import (
+    ModelEvaluated,
+    ModelPublished,
+    RoundClosed,
+    RoundFailed,
+    RoundPlanned,
+    UpdateSubmitted,
+)
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -39,12 +46,13 @@ from fedbus.class_sums import memory
 from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
 from fedbus.tools.cli.main import app
 from fedbus.tools.cli.watching.event_lines import log_line
+from fedbus.tools.run_control import undo
 from fedbus.tools.run_control.accountability import read_audit_trail
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_commands import RoundRefusedError, begin_run, cancel_run
 from fedbus.tools.run_control.run_models import find_models
-from fedbus.tools.run_control.undo import go_back, take_out
+from fedbus.tools.run_control.undo import go_back, removable_visitors, take_out
 from fedbus.tools.views.run import RunView
 from tests.broker.commands import run_command
 from tests.broker.gateway import test_visitor_store, test_visitors
@@ -184,9 +192,13 @@ async def test_taking_out_a_liar_repairs_the_model_at_once_and_keeps_the_open_an
     async with shop.at_new_gateway():
         assert (await shop.in_round(3)).round == 1
 
+    _, shown = await run_command(site.system.server, "run", "show", site.run)
+    assert f"{eve} in round 2" in shown
+
     code, said = await run_command(site.system.server, "round", "start", site.run, "--without", eve)
 
-    assert (code, said.strip()) == (0, f"round 4 of birds takes out the labels of {eve}")
+    assert code == 0
+    assert said.startswith(f"round 4 of birds took out the labels of {eve}")
     assert (await site.model_when(lambda model: model.round == 4)).answers == 8
     assert (await site.event(RoundClosed, 3)).reason == "operator"
     await shop.refuses("has no labels", visitors=[eve])
@@ -194,13 +206,42 @@ async def test_taking_out_a_liar_repairs_the_model_at_once_and_keeps_the_open_an
     await replayed(site, path := tmp_path / "run.jsonl", "all")
     recording = load_recording(path)
     log = log_of(recording.events)
-    assert "too low, so pages keep round 1" in log
+    withheld = next(line for line in log.splitlines() if "clearly below the best so far, so pages keep round 1" in line)
+    assert "no clear change" not in withheld
+    assert eve not in removable_visitors(shop.started, recording.events)
     assert f"round 4: new model without {eve}; it rests on 8 labels" in log
     what_if = WhatIf(recording)
     assert [row.accuracy for row in what_if.by_round(OtherAggregation(without=[eve]))] == [1] * 4
     assert what_if.by_user(2, OtherAggregation())[-1].accuracy == 1
     with pytest.raises(FedbusError, match="do not fit"):
         what_if.by_round(OtherAggregation(strategy="fedavg"))
+
+
+async def test_pages_lose_a_visitors_labels_although_later_rounds_are_withheld(shop, site):
+    await shop.start(1)
+    await shop.answer("ann")
+    before_bob = await site.model_when(lambda model: model.round == 1)
+    await shop.answer("bob")
+    await site.model_when(lambda model: model.round == 2)
+    await shop.answer("eve", lies=True)
+    await site.event(ModelEvaluated, 4)
+    bob = (await site.event(UpdateSubmitted, 2)).client
+
+    said = await take_out(shop.bus, site.run, visitors=[bob])
+
+    assert "pages get round 1 until" in said
+    assert (await site.event(ModelEvaluated, 5)).updated.accuracy < 0.5
+    assert (await shop.in_round(6)).weights == before_bob.weights
+
+
+async def test_a_request_that_no_agent_carries_out_is_not_confirmed(bus, monkeypatch):
+    monkeypatch.setattr(undo, "DONE_WAIT_S", 0.1)
+    with pytest.raises(undo.UndoPendingError):
+        await undo._wait_until_done(bus, "quiet", 2, RoundPlanned)
+    await bus.publish(RoundFailed(run="quiet", round=2, reason="no memory"))
+    monkeypatch.setattr(undo, "DONE_WAIT_S", 30)
+    with pytest.raises(RoundRefusedError, match="no memory"):
+        await undo._wait_until_done(bus, "quiet", 2, ModelPublished)
 
 
 async def test_only_an_administrator_takes_out_a_round_and_going_back_restores_its_sums(shop, site, tmp_path):

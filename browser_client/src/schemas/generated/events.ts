@@ -326,7 +326,11 @@ export const RoundProtection = record({ clip_norm: real, participations: integer
 export type RoundProtection = Checked<typeof RoundProtection>;
 
 /** The part of a head's sums that the operator takes out. */
-export const Removal = record({ rounds: withDefault(list(integer(0)), []), visitors: withDefault(list(text()), []) });
+export const Removal = record({
+  rounds: withDefault(list(integer(0)), []),
+  visitors: withDefault(list(text()), []),
+  fallback: withDefault(integer(0), 0),
+});
 export type Removal = Checked<typeof Removal>;
 
 /** The dispatcher accepted a requested round and decided how it is trained. */

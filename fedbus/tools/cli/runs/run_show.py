@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from itertools import islice
 from typing import Annotated, Any
 
 import typer
@@ -26,7 +27,7 @@ from fedbus.agents.core.views.best import REPORT_HALF, name_of
 from fedbus.agents.core.views.metric import further_criterion, means_text, measures_text
 from fedbus.agents.core.views.result import RunResult
 from fedbus.bus.schemas.subjects import events_of_type
-from fedbus.data.wording import number_of
+from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.listed_runs import ListedRun, read_summaries
@@ -36,6 +37,8 @@ from fedbus.tools.run_control.inheritance import without_derived
 from fedbus.tools.run_control.run_lookup import events_so_far, users_at_edges
 from fedbus.tools.views.own_labeller import own_labeller_of
 
+_SHOWN_VISITORS = 50
+_SHOWN_ROUNDS = 8
 _OTHER_ROWS: dict[str, Any] = {
     **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
     "quorum": {"fraction", "deadline_s"},
@@ -204,11 +207,13 @@ async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
     # Import them here, because they take long and other runs do not need them.
     from fedbus.tools.analysis.report.build import visitors_report
     from fedbus.tools.analysis.report.visitor_text import visitor_lines
+    from fedbus.tools.run_control.undo import removable_visitors
     from fedbus.tools.views.run import RunView
 
     config = summary.started.config
     async with reached("cli") as bus:
-        view = RunView.of(await events_so_far(bus, summary.started.run))
+        events = await events_so_far(bus, summary.started.run)
+    view = RunView.of(events)
     if config.is_endless:
         rows["models"] = str(summary.models)
     users = number_of(config.users, summary.wording.users)
@@ -217,7 +222,21 @@ async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
     unused = {"labels", "partition"}
     if not view.has.held_out:
         unused.add(view.has.metric.name)
-    return {name: value for name, value in rows.items() if name not in unused} | visitor_lines(visitors_report(view))
+    rows = {name: value for name, value in rows.items() if name not in unused} | visitor_lines(visitors_report(view))
+    if visitors := removable_visitors(summary.started, events):
+        rows["pseudonyms"] = _pseudonyms_row(summary.started.run, visitors)
+    return rows
+
+
+def _pseudonyms_row(run: str, visitors: dict[str, list[int]]) -> str:
+    """List the latest visitors that ``round start --without`` can take out, with their rounds."""
+    lines = [
+        f"{visitor} in {'round' if len(rounds) == 1 else 'rounds'} {first_of(list(map(str, rounds)), _SHOWN_ROUNDS)}"
+        for visitor, rounds in islice(visitors.items(), _SHOWN_VISITORS)
+    ]
+    if further := len(visitors) - len(lines):
+        lines.append(f"and {further:,} earlier ones, which fedbus watch {run} --json has in update.submitted")
+    return "\n".join(lines)
 
 
 async def _labels_row(started: RunStarted) -> str:

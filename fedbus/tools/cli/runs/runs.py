@@ -243,7 +243,7 @@ async def round_start(
             if has_settings:
                 raise typer.BadParameter("--from takes no other option")
             earlier, number = await go_back(bus, run, round_choice(from_round))
-            console.print(f"{run} goes back to the model of round {earlier}, and continues with round {number}")
+            console.print(f"{run} went back to the model of round {earlier}, and continues with round {number}")
             return
         created = await begin_round(bus, request)
         console.print(f"round {number} of {run} {'started' if created else 'was started before'}")

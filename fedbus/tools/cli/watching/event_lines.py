@@ -156,7 +156,7 @@ def _held_back_clause(view: RunView, number: int) -> str:
     if view.visitors is None or number not in view.visitors.choice.held_back:
         return ""
     choice = view.visitors.choice
-    why = "too low, so " if choice.held_back[number] == "worse" else ""
+    why = "clearly below the best so far, so " if choice.held_back[number] == "worse" else ""
     return f"; {why}pages keep {name_of(choice.round)}"
 
 
@@ -288,7 +288,9 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     line = f"round {data.round}: {metric.named(after)} on {examples}"
     # The gain means something only if the same sites have scored the base model.
     is_comparable = not data.users or data.users == view.scored[0].users
-    if is_comparable and not view.has.untrained_base and before is not None and after is not None:
+    # Beside "clearly below the best", a comparison with the base model would read as a contradiction.
+    is_worse = view.visitors is not None and view.visitors.choice.held_back.get(data.round) == "worse"
+    if is_comparable and not is_worse and not view.has.untrained_base and before is not None and after is not None:
         line += f" ({change_text(metric, before, after, data.images)})"
     line += further
     shown = {metric.name, criterion.name} if criterion else {metric.name}
