@@ -3,8 +3,8 @@
 Start with ``tasks``, through which fedbus starts and stops its asyncio tasks. A *crash point* is a named step at which
 a test can kill the process.
 
-- Files: ``files``, ``outputs``, ``private``, ``file_locks``, ``file_names``, ``temporary_folders``, ``digests`` and
-  ``disks``.
+- Files: ``files``, ``private``, ``file_locks``, ``file_names``, ``temporary_folders``, ``digests`` and ``disks``.
+- Results: ``outputs``, and ``folder_locks``, with which a command claims its folder.
 - The process: ``logs``, ``throttled_log``, ``crash_points``, ``children``, ``garbage`` and ``free_memory``.
 - What is installed: ``installation``, ``site_packages`` and ``server_features``.
 - The network: ``tls`` and ``usage_reports``.

@@ -20,6 +20,7 @@ create_file = _system.create_file
 create_private_folder = _system.create_private_folder
 is_own_folder = _system.is_own_folder
 is_valid_name = _system.is_valid_name
+lock_file = _system.lock_file
 locked_file = _system.locked_file
 locked_folder = _system.locked_folder
 make_private = _system.make_private

@@ -10,7 +10,7 @@ import socket
 import stat
 import subprocess
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
@@ -106,6 +106,35 @@ def locked_file(path: Path) -> Iterator[bool]:
     # NFS locks only files that are open for writing.
     with path.open("ab") as file:
         yield try_lock(file.fileno())
+
+
+@contextmanager
+def lock_file(path: Path) -> Iterator[bool]:
+    """Do as ``locked_file`` does with a file that is only a lock. It is created for the block, and removed after it."""
+    holder = os.getpid()
+    while True:
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o666), "wb") as file:
+            if not try_lock(file.fileno()):
+                yield False
+                return
+            # The last holder may have removed the file since it was opened.
+            if not _has_name(file.fileno(), path):
+                continue
+            try:
+                yield True
+            finally:
+                # A forked process also ends the block, as soon as it frees its copy.
+                if os.getpid() == holder and _has_name(file.fileno(), path):
+                    with suppress(OSError):
+                        path.unlink()
+            return
+
+
+def _has_name(descriptor: int, path: Path) -> bool:
+    try:
+        return os.path.samestat(os.fstat(descriptor), path.lstat())
+    except FileNotFoundError:
+        return False
 
 
 def start_child(

@@ -135,21 +135,21 @@ def _if_supported() -> Iterator[None]:
 
 def locked_folder(folder: Path, *, required: bool = False) -> AbstractContextManager[bool]:
     """Hold a file in the folder, which works on every file system. The folder cannot be deleted meanwhile."""
-    return _holding(folder / ".lock")
+    return lock_file(folder / ".lock")
 
 
 def locked_file(path: Path) -> AbstractContextManager[bool]:
     """Hold a second file, because a lock on the file itself would keep others from reading and writing it."""
-    return _holding(path.with_name(f".{path.name}.lock"))
+    return lock_file(path.with_name(f".{path.name}.lock"))
 
 
 @contextmanager
-def _holding(lock: Path) -> Iterator[bool]:
+def lock_file(path: Path) -> Iterator[bool]:
     """Try to be the only process that has a file open. Windows deletes it afterwards, even if the process is killed."""
     with ExitStack() as stack:
         try:
             flags = win32con.FILE_FLAG_DELETE_ON_CLOSE
-            descriptor = api.open_file(lock, win32con.GENERIC_WRITE, win32con.OPEN_ALWAYS, flags=flags, is_shared=False)
+            descriptor = api.open_file(path, win32con.GENERIC_WRITE, win32con.OPEN_ALWAYS, flags=flags, is_shared=False)
         except OSError as error:
             if error.winerror != winerror.ERROR_SHARING_VIOLATION:
                 raise
