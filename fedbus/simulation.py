@@ -171,7 +171,10 @@ def simulate(
         # Warn if the model is no better than guessing, or if faults in the data make its scores doubtful.
         models = run_to_end(find_models(simulated.bus, simulated.started))
         fitted = simulation.recording.view.fit_result if prepared.config.learning.converges else None
-        doubts = run_to_end(find_doubts(simulated.bus, simulated.started, models.result_round))
+        result = simulation.recording.view.result
+        is_independent = result is not None and result.is_independent
+        finding = find_doubts(simulated.bus, simulated.started, models.result_round, is_independent=is_independent)
+        doubts = run_to_end(finding)
         log_doubts(dict.fromkeys((*(fitted.warnings if fitted else ()), *doubts)))
     return simulation
 

@@ -422,7 +422,6 @@ UNUSED = {
     "RunLine": "accuracy base_accuracy best_round best_by best_accuracy best_is_independent further further_value",
     "ClassScores": "predicted",
     "RunStarted": "config_digest classes batch_norms findings",
-    "Score": "negative_r2",
     "SiteState": "summary",
     "SiteBudget": "epsilon rows share_noise",
     "StepSpec": "reduced",

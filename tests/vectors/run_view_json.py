@@ -15,6 +15,7 @@ from typing import Any, get_args
 
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import best_json
+from fedbus.agents.core.views.result import RunResult
 from fedbus.tools.analysis.report.build import visitors_report
 from fedbus.tools.views.agreement import agreement_of
 from fedbus.tools.views.privacy import privacy_of
@@ -50,6 +51,7 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
         "cost": [cost._asdict() for cost in (*view.cost.rounds.values(), view.cost.total)],
         "own_accuracy": [{"round": number, "accuracy": value} for number, value in view.own_accuracy.items()],
         "labels": _labels(view.labels),
+        "label_counts": _label_counts(view.labels),
         "waiting": view.unlabelled_users,
         "labelled": [{"user": user, "at": _time(at)} for user, at in view.labelled.items()] if tasks else [],
         "clients": [_client(client) for client in view.clients.values()],
@@ -63,7 +65,16 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
 
 def _result(view: RunView) -> Json | None:
     result = view.result
-    return {"round": result.round, "score": _score(result.score)} if result else None
+    if result is None:
+        return None
+    return {"round": result.round, "score": _score(result.score), "base": _score(result.base), "gain": _gain(result)}
+
+
+def _gain(result: RunResult) -> str | None:
+    """Return the change from the base model as the report words it, without its unit."""
+    if not result.comparison or result.score.value is None:
+        return None
+    return result.comparison.partition(" from ")[0].removesuffix(" points")
 
 
 def _agreement(view: RunView) -> Json:
@@ -178,6 +189,13 @@ def _labels(labels: LabelsView | None) -> Json | None:
         "prompt_tokens": labels.prompt_tokens,
         "completion_tokens": labels.completion_tokens,
     }
+
+
+def _label_counts(labels: LabelsView | None) -> Json | None:
+    if labels is None:
+        return None
+    by_class = {str(label): count for label, count in labels.by_class.items()}
+    return {"by_class": by_class, "by_person": labels.by_person, "labeller_weight": labels.labeller_weight}
 
 
 def _score(score: Score | None) -> Json | None:

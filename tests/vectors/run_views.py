@@ -424,9 +424,10 @@ def regression() -> dict[str, Any]:
     """Evaluate a model that estimates a number."""
     case = Case(RunView(RUN))
     case.add(run_started(config(rounds=2, users=1).model_copy(update={"kind": "regression"})))
-    for number, (r2, loss, error) in enumerate([(0.0, 1.5, 40.0), (0.5, 0.5, 22.5)]):
-        score = Score(accuracy=r2, loss=loss, mean_absolute_error=error)
-        case.add(evaluated(number, r2).model_copy(update={"updated": score}))
+    base = Score(accuracy=0.0, negative_r2=-0.067, loss=1.5, mean_absolute_error=40.0)
+    still_negative = base.model_copy(update={"negative_r2": -0.01, "loss": 1.6})
+    for number, score in enumerate([base, still_negative, Score(accuracy=0.967, loss=0.5, mean_absolute_error=22.5)]):
+        case.add(evaluated(number, 0).model_copy(update={"base": base, "updated": score, "images": 90}))
         case.look()
     return case.json("a run that estimates a quantity")
 

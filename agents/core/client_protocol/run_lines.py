@@ -137,8 +137,8 @@ def line_as_json(
         users=run.users,
         kind=run.kind,
         started_at=started_at.astimezone(UTC).isoformat(),
-        accuracy=run.score.accuracy if run.score else None,
-        base_accuracy=run.base.accuracy if run.base else None,
+        accuracy=run.score.value if run.score else None,
+        base_accuracy=run.base.value if run.base else None,
         best_by=str(criterion),
         further=str(further or ""),
         further_value=further.value(score) if further and score else None,
@@ -165,8 +165,8 @@ def _result_line(result: RunResult, criterion: Criterion, kind: str) -> ResultLi
     further = _further(criterion, kind, result.score)
     return ResultLine(
         round=result.round,
-        accuracy=result.score.accuracy,
-        base_accuracy=result.base.accuracy if result.base else None,
+        accuracy=result.score.value,
+        base_accuracy=result.base.value if result.base else None,
         change=result.change,
         further=str(further or ""),
         further_value=further.value(result.score) if further else None,

@@ -207,7 +207,7 @@ def best_json(best: ScoredRound | None) -> dict[str, int | float | bool | None]:
     """
     return {
         "best_round": best.round if best else None,
-        "best_accuracy": best.reported.accuracy if best else None,
+        "best_accuracy": best.reported.value if best else None,
         "best_is_independent": best.halves is not None if best else None,
     }
 

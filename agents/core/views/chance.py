@@ -53,7 +53,7 @@ def _width_of_loss(loss: float, examples: int) -> float:
 def verdict_on(measure: Measure, before: float, after: float, examples: int) -> Verdict | None:
     """Judge a change of a score on so many examples. Return None if the measure's spread is unknown."""
     if measure.key == R2.key:
-        # Pages show every negative R² as "≤ 0". No such model is better than always guessing the mean.
+        # No model with a negative R² is better than always guessing the mean.
         before = max(0, before)
         after = max(0, after)
     margin = chance_margin(measure, before, after, examples)
@@ -76,6 +76,17 @@ def change_text(measure: Measure, before: float, after: float, examples: int) ->
     if verdict_on(measure, before, after, examples) == "unclear":
         return NO_CLEAR_CHANGE
     return measure.change(shown_change(measure, before, after))
+
+
+def whole_points_text(before: float, after: float) -> str:
+    """Format the change of an accuracy that is shown in whole percent, as that of a class is: "-22".
+
+    If both values look the same, it has a decimal, so that a small loss is not shown as 0.
+    """
+    if whole := round(100 * after) - round(100 * before):
+        return f"{whole:+}"
+    fine = shown_change(ACCURACY, before, after)
+    return f"{100 * fine:+.1f}" if fine else "0"
 
 
 def least_span(measure: Measure, value: float, examples: int) -> float:

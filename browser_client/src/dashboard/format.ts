@@ -76,12 +76,9 @@ export function signedPoints(change: number): string {
   return Number(size) === 0 ? size : `${change > 0 ? '+' : '−'}${size}`;
 }
 
-/** Format a change in whole points. Below one point it keeps a digit, so that a small loss is not shown as 0. */
-export function formatPoints(points: number): string {
-  if (points === 0) return '0';
-  const size = Math.abs(points) >= 1 ? Math.abs(points).toFixed(0) : Math.abs(points).toPrecision(1);
-  return `${points > 0 ? '+' : '−'}${size}`;
-}
+/** Format a whole number with its sign, unless it is zero. */
+export const signedCount = (count: number): string =>
+  count === 0 ? '0' : `${count > 0 ? '+' : '−'}${Math.abs(count)}`;
 
 /** Format two accuracies: "4% → 66%". With the number of examples, count the right ones instead: "0 → 2 of 2". */
 export const changeText = (before: number, after: number, examples: number | null): string =>

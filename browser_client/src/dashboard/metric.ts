@@ -1,6 +1,6 @@
 /** Chooses the `Metric` that names and formats each criterion of a run. Mirrors agents/core/views/metric.py. */
 import { scoredRounds } from '../runs/best';
-import { NO_CLEAR_CHANGE, type Spread, type Verdict, verdictOn } from '../runs/chance';
+import { NO_CLEAR_CHANGE, shownChange, type Spread, type Verdict, verdictOn } from '../runs/chance';
 import { type TaskTraits, traitsOf } from '../runs/contents';
 import {
   classOf,
@@ -19,7 +19,7 @@ import { DEFAULT_KIND } from '../schemas/generated/constants';
 import type { Score } from '../schemas/generated/events';
 import { MEASURES, R2 as R2_MEASURE } from '../schemas/generated/measures';
 import { CONCORDANCE, DEFAULT_CRITERION, HIDDEN_GAP } from '../schemas/generated/results';
-import { NONE, percent, signedPoints, toDecimals, toSignificant } from './format';
+import { NONE, percent, signedCount, signedPoints, toDecimals, toSignificant } from './format';
 
 export interface Metric {
   readonly name: string;
@@ -28,6 +28,8 @@ export interface Metric {
   /** Null if that is unknown. */
   readonly isLessBetter: boolean | null;
   readonly spread: Spread;
+  /** The furthest that a chart's axis reaches below the highest value. */
+  readonly axisSpan?: number;
   text(value: number | null): string;
   /** Format the difference between two values, with its sign. */
   change(difference: number): string;
@@ -71,12 +73,10 @@ function metricOfMeasure({ name, unit, is_more_better }: (typeof MEASURES)[keyof
 export const ACCURACY = metricOfMeasure(MEASURES.accuracy);
 /** What pages call the accuracy if a labeller has chosen the labels. */
 const AGREEMENT: Metric = { ...ACCURACY, name: 'agreement' };
-// `Score.accuracy` is 0 for every negative R².
-const R2: Metric = {
-  ...metricOfMeasure(R2_MEASURE),
-  spread: 'r2',
-  text: (value) => (value === 0 ? '≤ 0' : threeDecimals(value)),
-};
+export const AUC = metricOfMeasure(MEASURES.auc);
+/** One very negative R² would flatten a curve. This range still has a guess's 0 below a perfect 1. */
+const R2_AXIS_SPAN = 1.5;
+const R2: Metric = { ...metricOfMeasure(R2_MEASURE), spread: 'r2', axisSpan: R2_AXIS_SPAN };
 
 /**
  * Return the default metric of a task type. The result is one of two constant objects, so `sharedText` can compare
@@ -117,17 +117,6 @@ export const ownMetricIn = (view: RunView): Metric => (view.has.true_classes ? A
 export const measuredOn = (criterion: string, examples: string): string =>
   isNamed(criterion) ? '' : ` on ${examples}`;
 
-/** Return the difference of two values as they are written, so that a reader's subtraction gives the same. */
-export function shownChange(metric: Pick<Metric, 'text'>, before: number, after: number): number {
-  const shown = (value: number): number => {
-    const text = metric.text(value);
-    // An R² of 0 is written as "≤ 0", which parses to NaN. A trailing "%" shows that the text has 100 times the value.
-    const number = parseFloat(text) || 0;
-    return text.endsWith('%') ? number / 100 : number;
-  };
-  return shown(after) - shown(before);
-}
-
 /** A difference as pages show it. Only a clear gain or loss has a colour. */
 export interface JudgedChange {
   readonly text: string;
@@ -140,6 +129,17 @@ export function judgedChange(metric: Metric, before: number, after: number, exam
   if (tone === 'unclear') return { text: NO_CLEAR_CHANGE, tone };
   const change = shownChange(metric, before, after);
   return { text: change === 0 ? '±0' : metric.change(change), tone };
+}
+
+/**
+ * Format the change of an accuracy that is shown in whole percent, as that of a class is: "−22". If both values look
+ * the same, it has a decimal, so that a small loss is not shown as 0.
+ */
+export function wholePointsText(before: number, after: number): string {
+  const whole = Math.round(100 * shownChange({ text: percent }, before, after));
+  if (whole !== 0) return signedCount(whole);
+  const fine = shownChange(ACCURACY, before, after);
+  return fine === 0 ? '0' : ACCURACY.change(fine);
 }
 
 /**
@@ -195,17 +195,18 @@ export function criteriaOf(views: readonly RunView[]): readonly string[] {
 
 /** Format a score without knowing the task type: "74.2%" or "R² 0.742". */
 export function scoreText(score: Score): string {
-  const { accuracy, mean_absolute_error } = score;
+  const accuracy = valueIn(score, DEFAULT_CRITERION, DEFAULT_CRITERION);
   const [main = 'loss'] = criteriaIn(score);
   // Without an accuracy, show the score's first measure: the loss or a custom metric. No task type changes their names.
-  if (accuracy === null) return `${metricBy(main, DEFAULT_KIND).name} ${threeDecimals(valueIn(score, main, main))}`;
+  const metric = metricBy(main, DEFAULT_KIND);
+  if (accuracy === null) return `${metric.name} ${metric.text(valueIn(score, main, main))}`;
   // Only a regression has a mean absolute error, and its `accuracy` holds R².
-  return mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;
+  return score.mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;
 }
 
 /** Return the name of the metric that several runs share, or "score" if they have different ones. */
-export function sharedName(kinds: readonly string[]): string {
-  const names = new Set(kinds.map((kind) => metricOf(kind).name));
+export function sharedName(metrics: readonly Metric[]): string {
+  const names = new Set(metrics.map(({ name }) => name));
   if (names.size > 1) return 'score';
   return [...names][0] ?? ACCURACY.name;
 }

@@ -1,7 +1,7 @@
 /** Hooks that load the data of a run that are not part of its `RunView`. Most are stored objects. */
-import { keptRounds } from '../runs/best';
 import { type ClassResults, parseDetails } from '../runs/details';
-import { chosenModel } from '../runs/result';
+import { shownModel } from '../runs/result';
+import type { RunView } from '../runs/run_view';
 import type { RunStart } from '../runs/settings_table';
 import { type Check, type Checked, integer, list, optional, parseJson } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
@@ -13,24 +13,24 @@ import { type Loadable, useLoaded } from './loading';
 import type { OpenRun } from './model';
 import { type TableOrigin, UNKNOWN_ORIGIN } from './units';
 
-/**
- * Load the results by class of a round. The default is the model that the run's page is about. While they load,
- * the previous results are returned.
- */
+/** Load the results by class of a round. The default is the model that the run's page is about. */
 export function useDetails(run: OpenRun, round: number | null = null): Loadable<ClassResults> {
-  const { view } = run.playback;
-  // Web pages may get an older model than the latest one. `keptRounds` ends with the round whose model they get.
-  if (round === null && view.has.shared_model) round = keptRounds(view).at(-1)?.round ?? null;
-  round ??= chosenModel(view)?.round ?? null;
-  const ref = run.playback.latestData('fedbus.model.evaluated', round)?.details;
-  return useLoaded(
-    ref?.sha256 ?? null,
-    async () => {
-      const bytes = await run.object(ref!);
-      return bytes && parseDetails(bytes);
-    },
-    /* keepsPrevious */ true,
-  );
+  const wanted = wantedDetails(run.playback.view, round);
+  const ref = run.playback.latestData('fedbus.model.evaluated', wanted.round)?.details;
+  const load = async (): Promise<ClassResults | null> => {
+    const bytes = await run.object(ref!);
+    return bytes && parseDetails(bytes);
+  };
+  return useLoaded(ref?.sha256 ?? null, load, wanted.keepsPrevious);
+}
+
+/**
+ * Return whose results to load, and whether the previous ones stand in meanwhile. They keep an open run's page from
+ * flickering, but an ended run's result must not be judged by those of another model.
+ */
+export function wantedDetails(view: RunView, round: number | null): { round: number | null; keepsPrevious: boolean } {
+  if (round !== null) return { round, keepsPrevious: true };
+  return { round: shownModel(view)?.round ?? null, keepsPrevious: view.finished_at === null };
 }
 
 /** Load the classes that the base model prefers to each held-out photo's label. The list is empty until then. */

@@ -75,9 +75,12 @@ export function isIndependent(view: RunView, { halves }: ScoredRound): boolean {
   return view.finished_at !== null && hasBestRound(view.has) && scoredRounds(view).some(({ round }) => round > 1);
 }
 
+/** Return the score on the examples that select no round, or else that on all examples. */
+export const reportedScore = ({ halves, score }: ScoredRound): Score => halves?.report ?? score;
+
 /** Return the score that counts as a model's result. */
 export const resultOf = (view: RunView, scored: ScoredRound): Score =>
-  isIndependent(view, scored) ? scored.halves!.report : scored.score;
+  isIndependent(view, scored) ? reportedScore(scored) : scored.score;
 
 /** Return true if another round has a better score on all held-out examples than the one that a half has selected. */
 export function isOutdone(view: RunView, best: ScoredRound): boolean {

@@ -31,11 +31,19 @@ export function chanceMargin(spread: Spread, first: number, second: number, exam
 
 /** Judge a change of a score. Return null without a known spread, or if `examples` is 0 because it is unknown. */
 export function verdictOn(spread: Spread, before: number, after: number, examples: number): Verdict | null {
+  // No model with a negative R² is better than always guessing the mean.
+  if (spread === 'r2') [before, after] = [Math.max(0, before), Math.max(0, after)];
   const margin = chanceMargin(spread, before, after, examples);
   if (margin === null) return null;
   if (examples < FEWEST_EXAMPLES || Math.abs(after - before) <= margin) return 'unclear';
   const isBetter = spread === 'loss' ? after < before : after > before;
   return isBetter ? 'gain' : 'loss';
+}
+
+/** Return the difference of two values as `text` writes them, so that a reader's subtraction gives the same. */
+export function shownChange({ text }: { text(value: number): string }, before: number, after: number): number {
+  const shown = (value: number): number => parseFloat(text(value)) / (text(value).endsWith('%') ? 100 : 1);
+  return shown(after) - shown(before);
 }
 
 /** Return on how many examples a share would be as exact as an unweighted mean over classes of these sizes. */

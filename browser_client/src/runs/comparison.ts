@@ -12,18 +12,11 @@ import {
 } from '../schemas/generated/results';
 import { heldOutAgreement } from './agreement';
 import { isIndependent } from './best';
-import { type Verdict, verdictOn } from './chance';
+import { shownChange, type Verdict, verdictOn } from './chance';
+import type { LabelCounts } from './labels';
 import type { Playback } from './playback';
 import { shownModel } from './result';
 import { sum } from './statistics';
-
-/** The labels of the users' photos. `by_class` lacks the classes without any. */
-export interface LabelCounts {
-  readonly by_class: ReadonlyMap<number, number>;
-  readonly by_person: number;
-  /** How much each of the labeller's labels counts beside one of a person. */
-  readonly labeller_weight: number;
-}
 
 /** The base model, restricted to the `classes` of the users' labels. */
 export interface Baseline {
@@ -45,24 +38,6 @@ export interface Comparison {
 /** Writes a share as a percentage with one decimal. */
 export type Percent = (share: number) => string;
 
-/** Count the labels up to the moment that the playback shows. A user's first labels count. */
-export function labelCounts({ entries, view }: Playback): LabelCounts {
-  const by_class = new Map<number, number>();
-  let by_person = 0;
-  let labeller_weight = 1;
-  const uncounted = new Set(view.labelled);
-  for (const { event } of entries) {
-    if (uncounted.size === 0) break;
-    if (event?.type !== 'fedbus.images.labelled' || !uncounted.delete(event.data.user)) continue;
-    by_person += event.data.by_person;
-    labeller_weight = Math.min(labeller_weight, event.data.labeller_weight);
-    for (const label of event.data.labels) {
-      if (label !== null) by_class.set(label, (by_class.get(label) ?? 0) + 1);
-    }
-  }
-  return { by_class, by_person, labeller_weight };
-}
-
 /** Return the baseline from the details of round 0. */
 export function baselineOf(ranked: readonly Ranked[], { by_class }: LabelCounts): Baseline {
   const isAllowed = (label: number): boolean => by_class.has(label);
@@ -80,7 +55,7 @@ export function comparisonOf(playback: Playback, baseline: Baseline | null = nul
   const { images, base, trained } = heldOutAgreement(evaluation, isIndependent(view, model));
   // An own evaluator may use other photos than those on which the labeller was measured.
   const labeller = evaluation.evaluator ? null : playback.latestData('fedbus.run.started')?.labeller_score;
-  const { by_class, by_person } = labelCounts(playback);
+  const { by_class, by_person } = view.label_counts;
   return {
     images,
     trained,
@@ -100,7 +75,7 @@ export const adviceOnLabels = ({ base }: Comparison): string =>
 
 /** Return how far the trained model is from another accuracy, as both are written. */
 export function pointsFrom({ trained }: Comparison, other: number, percent: Percent): string {
-  const points = parseFloat(percent(trained)) - parseFloat(percent(other));
+  const points = 100 * shownChange({ text: percent }, other, trained);
   return `${Math.abs(points).toFixed(1)} points`;
 }
 

@@ -60,8 +60,12 @@ export function valueIn(score: Score | null | undefined, criterion: string, best
     return namedValue(score, classOf(criterion)) ?? namedValue(score, usualName(classOf(criterion)));
   if (classOf(criterion) !== '') return criterion === best_by ? score.of_class : null;
   // The field `loss` cannot be negative, so a negative loss of the users' own code is stored among the named means.
-  return criterion === 'loss' ? namedValue(score, 'loss') : score[keyOf(criterion)];
+  return criterion === 'loss' ? namedValue(score, 'loss') : declaredValue(score, keyOf(criterion));
 }
+
+/** Return the value of a built-in measure. The field `accuracy` cannot be negative, so a negative R² has its own. */
+const declaredValue = (score: Score, key: keyof typeof MEASURES): number | null =>
+  key === 'accuracy' ? (score.negative_r2 ?? score.accuracy) : score[key];
 
 /**
  * Look a name up among the named means, and then among the fields. A metric of the users' own code is stored in a field
@@ -70,7 +74,7 @@ export function valueIn(score: Score | null | undefined, criterion: string, best
 function namedValue(score: Score, name: string): number | null {
   if (Object.hasOwn(score.metrics, name)) return score.metrics[name]!;
   const key = MEASURE_KEYS.find((measure) => measure === name);
-  return key === undefined ? null : score[key];
+  return key === undefined ? null : declaredValue(score, key);
 }
 
 /** Return the name under which a metric of a Flower app is stored, such as `accuracy` for `eval_acc`. */

@@ -1,5 +1,14 @@
 /** Decides which model is the result of a run, in all views. Mirrors agents/core/views/result.py. */
-import { bestRound, isIndependent, keptRounds, type ScoredRound, scoredRounds } from './best';
+import type { Score } from '../schemas/generated/events';
+import {
+  areComparable,
+  bestRound,
+  isIndependent,
+  keptRounds,
+  reportedScore,
+  type ScoredRound,
+  scoredRounds,
+} from './best';
 import { hasBestRound, onlyGuesses } from './contents';
 import { needsClasses } from './criterion';
 import type { RunView } from './run_view';
@@ -20,6 +29,15 @@ export const shownModel = (view: RunView): ScoredRound | undefined =>
   keptRounds(view)
     .filter(({ round }) => !onlyGuesses(view.has, round))
     .at(-1);
+
+/** Return the base model's score on the examples behind a model's result, or null if a comparison would mislead. */
+export function baseScoreOf(view: RunView, model: ScoredRound): Score | null {
+  // A gain over an untrained head, or over the starting point of a solver, would only flatter.
+  const hasRival = model.round > 0 && view.has.interim_models && !view.has.untrained_base;
+  const base = scoredRounds(view).find(({ round }) => round === 0);
+  if (!hasRival || base === undefined || !areComparable(view, 0, model.round)) return null;
+  return isIndependent(view, model) ? reportedScore(base) : base.score;
+}
 
 /** Return the round of the run's result, which people download and try. Without scores, that is the newest model. */
 export function resultRound(view: RunView): number {

@@ -14,6 +14,7 @@ import { BEFORE_START, contentsOf, hasUserPredictions, type RunContents } from '
 import { RunCost } from './cost';
 import { AUTO, shownCriterion } from './criterion';
 import type { DataOf, KnownEvent, RoundEvent } from './entry';
+import { countLabels, type LabelCounts, noLabels } from './labels';
 import { joinHelper, newProtection, type Protection } from './protection';
 import { baseAgreement, foldRound, foldRoundProgress, newRoundView, type RoundView } from './round_view';
 import { type Delivery, RoundRouter } from './router';
@@ -66,6 +67,8 @@ export interface RunView {
   base_halves: Halves | null;
   /** The users whose examples are labelled. */
   readonly labelled: Set<string>;
+  /** A user's first labels count. */
+  readonly label_counts: LabelCounts;
   /** The sites, by name. */
   readonly real_users: Map<string, RealUser>;
   /** By round, the sites whose scores are pooled in its evaluation. */
@@ -103,6 +106,7 @@ export function newRunView(run: string): RunView {
     base: null,
     base_halves: null,
     labelled: new Set(),
+    label_counts: noLabels(),
     real_users: new Map(),
     pooled: new Map(),
     clients: new Map(),
@@ -190,6 +194,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       // If round 1 was requested but is not planned yet, it is waiting for these labels.
       const first = view.rounds.get(1);
       if (first?.planned_at === null) first.labelled_at = time;
+      if (!view.labelled.has(event.data.user)) countLabels(view.label_counts, event.data);
       view.labelled.add(event.data.user);
       break;
     }

@@ -12,11 +12,7 @@ test('a run of quantities is judged by R², all others by accuracy', () => {
   const score = parseJson('{"accuracy": 0.5, "loss": 1}', Score, 'score');
   expect(scoreText(score)).toBe('50.0%');
   expect(scoreText({ ...score, mean_absolute_error: 3 })).toBe('R² 0.500');
-  expect([sharedName([]), sharedName(['regression']), sharedName(['image-classification', 'regression'])]).toEqual([
-    'accuracy',
-    'R²',
-    'score',
-  ]);
+  expect([sharedName([]), sharedName([r2]), sharedName([accuracy, r2])]).toEqual(['accuracy', 'R²', 'score']);
   expect(capital('accuracy')).toBe('Accuracy');
 });
 

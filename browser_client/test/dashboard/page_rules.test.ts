@@ -1,19 +1,23 @@
 import { expect, test } from 'vitest';
-import { errorText, metricBy, metricOf, shownChange } from '../../src/dashboard/metric';
+import { errorText, metricBy, metricOf, wholePointsText } from '../../src/dashboard/metric';
+import { unbeatenGuess } from '../../src/dashboard/parts/doubts';
 import { thingsOf } from '../../src/dashboard/run_texts';
-import { examplesOfMean, leastRange, type Verdict, verdictOn } from '../../src/runs/chance';
+import { examplesOfMean, leastRange, shownChange, type Verdict, verdictOn } from '../../src/runs/chance';
 import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../src/runs/class_measures';
 import { CLASS_MEASURE_KEYS } from '../../src/runs/criterion';
 import { parseDetails } from '../../src/runs/details';
 import { about } from '../../src/runs/durations';
 import { expectedExamples, trainsOnAll } from '../../src/runs/processed_examples';
 import type { RunStart } from '../../src/runs/settings_table';
+import { Score } from '../../src/schemas/generated/events';
 import { vectors } from '../vectors';
 
 const cases = vectors<{
   about: [number, string][];
   classes: { scores: { confusion: unknown[] }; values: Measures[]; means: Measures; rare: number[] }[];
   changes: [string, number, number, number, Verdict | null, number][];
+  whole_points: [number, number, string][];
+  guesses: { score: object; details: object | null; text: string }[];
   criteria: [string, string][];
   errors: [number, string][];
   metrics: [string, number, string[]][];
@@ -68,6 +72,14 @@ test.each(cases.changes)('%s from %d to %d on %d examples is judged and rounded 
   const metric = key === 'r2' ? metricOf('regression') : metricBy(key, 'vectors');
   expect(verdictOn(metric.spread, before, after, examples)).toBe(verdict);
   expect(shownChange(metric, before, after)).toBeCloseTo(shown, 6);
+});
+
+test.each(cases.whole_points)('a class from %d to %d changes by the points of the report', (before, after, text) => {
+  expect(wholePointsText(before, after).replace('−', '-')).toBe(text);
+});
+
+test.each(cases.guesses)('a guess is as good as $score where Python says so', ({ score, details, text }) => {
+  expect(unbeatenGuess(Score(score, 'score'), details && parseDetails(JSON.stringify(details)))).toBe(text);
 });
 
 test.each([0, 0.5, 0.9, 1])('one example of 60 is a small part of an axis near %d', (share) => {

@@ -1,12 +1,13 @@
 import { expect, test } from 'vitest';
-import { percent } from '../../src/dashboard/format';
-import { shownChange } from '../../src/dashboard/metric';
+import { bestText } from '../../src/dashboard/compare/results';
 import { NO_GATEWAY } from '../../src/dashboard/obstacles';
 import { speedText } from '../../src/dashboard/run/clients';
 import { readingsOf } from '../../src/dashboard/run/readings';
 import { type Situation, situationOf } from '../../src/dashboard/run/situation';
+import { wantedDetails } from '../../src/dashboard/run_objects';
 import { modelText, userName } from '../../src/dashboard/run_texts';
 import { bestRound } from '../../src/runs/best';
+import { traitsOf } from '../../src/runs/contents';
 import { parseDetails } from '../../src/runs/details';
 import { newRoundView } from '../../src/runs/round_view';
 import { newRunView, type RunView } from '../../src/runs/run_view';
@@ -95,8 +96,32 @@ test('auto passes over a model that only guesses, and one that only ranks', () =
   expect([false, true].map((is_auto) => bestRound({ ...view, is_auto })?.round)).toEqual([1, 3]);
 });
 
-test('a change is the difference of the two figures beside it', () => {
-  expect(shownChange({ text: percent }, 0.044, 0.636)).toBeCloseTo(0.6);
+test('Compare has the value of an earlier best model that its page has', () => {
+  const view = { ...running(), base: score(0.3), base_halves: { selection: score(0.3), report: score(0.3) } };
+  for (const [round, selection] of [0.9, 0.5].entries()) {
+    const halves = { selection: score(selection), report: score(0.6) };
+    view.rounds.set(round + 1, { ...newRoundView(round + 1), score: score((selection + 0.6) / 2), halves });
+  }
+  expect(readingsOf(view, null, 'the base model').at(-1)).toMatchObject({ value: 0.6, model: 'round 1' });
+  expect(bestText(view, false)).toBe('60.0%, round 1');
+});
+
+test('a regression shows the negative R² of its base model', () => {
+  const r2 = (fields: object): Score => Score({ loss: 1, mean_absolute_error: 1, ...fields }, 'score');
+  const has = { ...running().has, ...traitsOf('regression') };
+  const view = { ...running(), kind: 'regression', has, base: r2({ accuracy: 0, negative_r2: -0.067 }) };
+  view.rounds.set(1, { ...newRoundView(1), score: r2({ accuracy: 0.967 }) });
+  expect(readingsOf(view, null, 'the base model')[0]!.alternatives).toEqual([
+    { name: 'always the mean', value: 0 },
+    { name: 'the base model', value: -0.067 },
+  ]);
+});
+
+test('an ended run is judged only by the details of its result', () => {
+  const view = { ...running(), base: score(0.3) };
+  view.rounds.set(1, { ...newRoundView(1), score: score(0.9) });
+  expect(wantedDetails(view, null)).toEqual({ round: 1, keepsPrevious: true });
+  expect(wantedDetails({ ...view, finished_at: START }, null)).toEqual({ round: 1, keepsPrevious: false });
 });
 
 test('models and updates of visitors have plain names', () => {

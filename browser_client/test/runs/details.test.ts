@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest';
-import { formatPoints } from '../../src/dashboard/format';
 import {
   changes,
   displayName,
@@ -61,10 +60,6 @@ describe('results by class', () => {
     expect(baselineOf(76, 20, 4)).toEqual({ name: 'c0', share: 0.76 });
     expect(baselineOf(39, 31, 30)).toBeNull();
     expect(baselineOf(0, 7)).toEqual({ name: 'c1', share: 1 });
-  });
-
-  test('show a change of less than one point as more than 0', () => {
-    expect([-0.04, -0.5, -1, -13.6, 99.5, 0].map(formatPoints)).toEqual(['−0.04', '−0.5', '−1', '−14', '+100', '0']);
   });
 
   test('describe invisible bytes, and show only the first of several class names', () => {

@@ -1,10 +1,13 @@
 /** Fold the events of test vectors, and compare a view with that of Python. */
+import { gainText } from '../../src/dashboard/compare/results';
+import { NONE } from '../../src/dashboard/format';
 import { agreementOf } from '../../src/runs/agreement';
-import { bestRound, isIndependent, resultOf, scoredRounds } from '../../src/runs/best';
+import { bestRound, isIndependent, reportedScore, resultOf, scoredRounds } from '../../src/runs/best';
 import type { Cost } from '../../src/runs/cost';
+import { valueIn } from '../../src/runs/criterion';
 import { readEntry } from '../../src/runs/entry';
 import { epsilonSoFar, privacyNotes } from '../../src/runs/privacy';
-import { shownModel } from '../../src/runs/result';
+import { baseScoreOf, shownModel } from '../../src/runs/result';
 import { awaitedHelpers, phaseOf, type RoundView } from '../../src/runs/round_view';
 import { foldEvent, ownAccuracyByRound, type RunView } from '../../src/runs/run_view';
 import type { Score } from '../../src/schemas/generated/events';
@@ -69,6 +72,7 @@ export function runJson(view: RunView): object {
   const best = bestRound(view);
   const agreement = agreementOf(view);
   const shown = shownModel(view);
+  const gain = gainText(view);
   const latest = scoredRounds(view).at(-1);
   return {
     ...without(
@@ -111,9 +115,20 @@ export function runJson(view: RunView): object {
     kind: view.started_at === null ? null : view.kind,
     ...(agreement && { agreement: { ...agreement, groups: Object.fromEntries(agreement.groups) } }),
     base: scoreJson(view.base),
-    result: shown ? { round: shown.round, score: scoreJson(resultOf(view, shown)) } : null,
+    result: shown
+      ? {
+          round: shown.round,
+          score: scoreJson(resultOf(view, shown)),
+          base: scoreJson(baseScoreOf(view, shown)),
+          gain: gain === NONE ? null : gain.replace('−', '-'),
+        }
+      : null,
+    label_counts:
+      view.labelled.size === 0
+        ? null
+        : { ...view.label_counts, by_class: Object.fromEntries(view.label_counts.by_class) },
     best_round: best?.round ?? null,
-    best_accuracy: best && (best.halves?.report ?? best.score).accuracy,
+    best_accuracy: best && valueIn(reportedScore(best), 'accuracy', view.best_by),
     best_is_independent: best && best.halves !== null,
     independent_result:
       latest && view.has_stop_rule && isIndependent(view, latest) ? scoreJson(resultOf(view, latest)) : null,

@@ -225,7 +225,7 @@ async def fetched_model(
             scored_by=scored.users if scored else (),
             run_shares_model=has.shared_model,
             caveat=wording_of(started).training_caveat,
-            doubts=await find_doubts(bus, started, number),
+            doubts=await find_doubts(bus, started, number, is_independent=bool(result and result.is_independent)),
             own_agents=await _describe_own_agents(bus, started.run, number),
             fitted=fitted,
             has_prepared_rows=not started.config.population.keeps_examples,

@@ -19,8 +19,11 @@ from fedbus.tools.views.doubts import doubts_of_labels, model_doubts
 from fedbus.tools.views.real_user import RealUserView, doubts_of_users
 
 
-async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:
-    """Return the doubts about the model of round ``number``, followed by those about the sites that trained it."""
+async def find_doubts(bus: EventBus, started: RunStarted, number: int, *, is_independent: bool) -> tuple[str, ...]:
+    """Return the doubts about the model of round ``number``, followed by those about the sites that trained it.
+
+    ``is_independent`` is that of the model's ``RunResult``.
+    """
     stored = await bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number)))
     evaluation = None
     if stored and isinstance(stored.event.data, ModelEvaluated):
@@ -37,19 +40,18 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[
     of_model = model_doubts(started, evaluation, details)
     if contents_of(started).labeller:
         by_class, by_person = await _label_counts(bus, started.run)
-        of_model += doubts_of_labels(started, evaluation, details, by_class, by_person)
+        of_model += doubts_of_labels(started, evaluation, details, by_class, by_person, is_independent=is_independent)
     return of_model + doubts_of_users(sites)
 
 
 async def _label_counts(bus: EventBus, run: str) -> tuple[Counter[int], int]:
-    """Return the number of labels of each class, and how many a person has given."""
-    labels = Counter[int]()
-    by_person = 0
+    """Return the number of labels of each class, and how many a person has given. A user's first labels count."""
+    by_user: dict[str, ImagesLabelled] = {}
     async for stored in stored_events(bus, events_of_type(ImagesLabelled.TYPE, run)):
         if isinstance(stored.event.data, ImagesLabelled):
-            labels.update(label for label in stored.event.data.labels if label is not None)
-            by_person += stored.event.data.by_person
-    return labels, by_person
+            by_user.setdefault(stored.event.data.user, stored.event.data)
+    labels = Counter(label for data in by_user.values() for label in data.labels if label is not None)
+    return labels, sum(data.by_person for data in by_user.values())
 
 
 async def _site_view(bus: EventBus, run: str, site: str) -> RealUserView:

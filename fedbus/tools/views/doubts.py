@@ -11,6 +11,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.rounds.learned_classes import GUESSED_AUC
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import lines_of
 from fedbus.agents.core.views.contents import contents_of, is_for_estimates
 from fedbus.tools.views.comparison import are_most_by_person, compare_model
@@ -101,7 +102,7 @@ def model_doubts(
         # A fitted regression is meant to estimate probabilities. For a rare outcome they never exceed one half, so its
         # accuracy is that of a guess although the model is useful.
         return findings
-    guess = _unbeaten_guess(evaluation, details, contents_of(started).worded(ACCURACY).name)
+    guess = unbeaten_guess(evaluation.updated, details, contents_of(started).worded(ACCURACY).name)
     if not guess:
         return findings
     return f"the model of round {evaluation.round} {_ONLY_GUESSES} {guess}", *findings
@@ -141,9 +142,8 @@ def _recent_fall_of_loss(view: RunView, last: ModelEvaluated) -> float:
     return 0.0
 
 
-def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | None, measure: str) -> str:
+def unbeaten_guess(score: Score, details: EvaluationDetails | None, measure: str) -> str:
     """Describe the constant guess that is as good as the model. Return "" if the model is better, or may be."""
-    score = evaluation.updated
     if score.metric is R2:
         # For a numeric label, ``accuracy`` is R² cut off at 0. Any positive value beats guessing the mean.
         return "" if score.accuracy else f"the mean of the test examples: {R2.named(score.value or 0)}"

@@ -1,6 +1,6 @@
 /** The table that compares runs class by class, on all held-out examples. */
 import type { ComponentChildren, JSX } from 'preact';
-import { verdictOn } from '../../runs/chance';
+import { shownChange, verdictOn } from '../../runs/chance';
 import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/class_measures';
 import type { ClassMeasure } from '../../runs/criterion';
 import { type ClassResults, displayName } from '../../runs/details';
@@ -8,9 +8,9 @@ import { shownModel } from '../../runs/result';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { MEASURES } from '../../schemas/generated/measures';
 import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
-import { capital, changeText, formatPoints, NONE, percent } from '../format';
+import { capital, changeText, NONE, percent } from '../format';
 import type { Loadable } from '../loading';
-import { type Metric, metricBy } from '../metric';
+import { type Metric, metricBy, wholePointsText } from '../metric';
 import { MAX_CLASSES } from '../parts/class_measures';
 import { Card } from '../parts/elements';
 import { useFirstRows } from '../parts/tables';
@@ -76,13 +76,12 @@ function changeCell(base: MeasuredClass, latest: MeasuredClass, measure: ClassMe
   if (before === null || after === null) return NONE;
   const { examples } = latest;
   if (measure === null && examples < FEW_CLASS_EXAMPLES) return changeText(before, after, examples);
-  const gained = after - before;
   const plainMetric = plainMetricOf(measure);
   return (
     <>
       {valueText(latest, measure)}{' '}
       <small data-tone={verdictOn('share', before, after, examples)}>
-        {plainMetric ? plainMetric.change(gained) : formatPoints(100 * gained)}
+        {plainMetric ? plainMetric.change(shownChange(plainMetric, before, after)) : wholePointsText(before, after)}
       </small>
     </>
   );

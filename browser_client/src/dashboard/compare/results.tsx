@@ -1,17 +1,17 @@
 /** The table that compares the results of runs: what their models score, and what that has cost. */
 import type { ComponentChildren, JSX } from 'preact';
-import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
+import { bestRound, isIndependent, reportedScore, resultOf } from '../../runs/best';
 import { hasBestRound, onlyGuesses } from '../../runs/contents';
 import { valueIn } from '../../runs/criterion';
 import { duration, formatSeconds } from '../../runs/durations';
 import { privacyText } from '../../runs/privacy';
-import { countInResult, heldOutCount, shownModel } from '../../runs/result';
+import { baseScoreOf, countInResult, heldOutCount, shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { byteSize, capital, counted, NONE, quantity } from '../format';
-import { criteriaOf, judgedChange, metricBy, metricOf, sharedName } from '../metric';
+import { criteriaOf, judgedChange, metricBy, metricIn, metricOf, sharedName } from '../metric';
 import { Card } from '../parts/elements';
 import { roundsText } from '../run/progress_text';
 import { wordingOf } from '../wording';
@@ -37,7 +37,7 @@ export function Results({ names, runs }: Compared): JSX.Element {
 
 /** Yield the rows with the scores of each run's result, the gain over the base model, and the best model. */
 function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
-  const metricName = sharedName(views.map(({ kind }) => kind));
+  const metricName = sharedName(views.map((view) => metricIn(view)));
   const scores = (criterion: string): string[] => views.map((view) => resultText(view, criterion));
   if (views.some(isMeasuredOnHalf)) yield { name: 'measured on', cells: views.map(examplesText) };
   yield { name: 'model', cells: views.map(modelName) };
@@ -77,27 +77,24 @@ function* costRows(views: readonly RunView[]): Generator<ComparedRow> {
 const emphasised = (text: string): ComponentChildren => (text === NONE ? text : <b class="main-result">{text}</b>);
 
 /** Return whether half of the held-out examples choose the round, so that only the other half gives the result. */
-const isMeasuredOnHalf = (view: RunView): boolean => keptRounds(view).some((scored) => isIndependent(view, scored));
+function isMeasuredOnHalf(view: RunView): boolean {
+  const shown = shownModel(view);
+  return shown !== undefined && isIndependent(view, shown);
+}
 
 const examplesText = (view: RunView): string => (isMeasuredOnHalf(view) ? 'the test split' : 'all test examples');
 
-function valueOf(view: RunView, model: ScoredRound | undefined, criterion: string): number | null {
-  return model === undefined ? null : valueIn(resultOf(view, model), criterion, view.best_by);
-}
-
 function resultText(view: RunView, criterion: string): string {
-  const value = valueOf(view, shownModel(view), criterion);
-  return metricBy(criterion, view.kind).text(value);
+  const shown = shownModel(view);
+  return metricBy(criterion, view.kind).text(valueIn(shown && resultOf(view, shown), criterion, view.best_by));
 }
 
-/** Format the change from the base model to the result, if both were scored on the same users' data. */
-function gainText(view: RunView): string {
-  // Only the last model of a fit is a result, and a gain over an untrained head would only flatter.
-  if (!view.has.interim_models || view.has.untrained_base) return NONE;
+/** Format the change from the base model to the result. */
+export function gainText(view: RunView): string {
   const shown = shownModel(view);
-  if (shown === undefined || !areComparable(view, 0, shown.round)) return NONE;
-  const before = valueOf(view, keptRounds(view)[0], DEFAULT_CRITERION);
-  const after = valueOf(view, shown, DEFAULT_CRITERION);
+  if (shown === undefined) return NONE;
+  const before = valueIn(baseScoreOf(view, shown), DEFAULT_CRITERION, view.best_by);
+  const after = valueIn(resultOf(view, shown), DEFAULT_CRITERION, view.best_by);
   if (before === null || after === null) return NONE;
   const examples = countInResult(view, shown, heldOutCount(view, shown.round));
   return judgedChange(metricOf(view.kind), before, after, examples).text;
@@ -109,11 +106,11 @@ function modelName(view: RunView): string {
 }
 
 /** Format the best model's value, and name that model. Set `namesMetric` if the row's heading lacks the measure. */
-function bestText(view: RunView, namesMetric: boolean): string {
+export function bestText(view: RunView, namesMetric: boolean): string {
   const best = bestRound(view);
   if (best === null || onlyGuesses(view.has, best.round)) return NONE;
   const metric = metricBy(view.best_by, view.kind);
-  const value = metric.text(valueOf(view, best, view.best_by));
+  const value = metric.text(valueIn(reportedScore(best), view.best_by, view.best_by));
   const text = `${value}, ${wordingOf(view.has).bestModel(best.round)}`;
   return namesMetric ? `${metric.name} ${text}` : text;
 }

@@ -3,6 +3,7 @@
  * sites, and gets a single row.
  */
 import type { JSX } from 'preact';
+import { shownChange } from '../../runs/chance';
 import { valueIn } from '../../runs/criterion';
 import type { RunView } from '../../runs/run_view';
 import type { Score } from '../../schemas/generated/events';
@@ -23,8 +24,8 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
   const cellsOf = ({ evaluation }: PaperSite): string[] => {
     const together = valueOf(evaluation?.score);
     const alone = valueOf(evaluation?.alone);
-    // A negative R² is reported as 0, so a difference to a score of 0 would be wrong. Treat it like a missing score.
-    const difference = together && alone ? metric.change(together - alone) : NONE;
+    // Earlier versions recorded a negative R² as 0, so a difference to a score of 0 would be wrong.
+    const difference = together && alone ? metric.change(shownChange(metric, alone, together)) : NONE;
     const rows = evaluation?.examples ? counted(evaluation.examples) : NONE;
     return [rows, metric.text(together), metric.text(alone), difference];
   };

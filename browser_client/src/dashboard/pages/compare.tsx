@@ -17,7 +17,7 @@ import { ByRun, type Compared, MAX_RUNS, titleAmong } from '../compare/by_run';
 import { Results } from '../compare/results';
 import { useModel } from '../context';
 import { capital, NONE, percent, toDecimals } from '../format';
-import { metricBy, sharedName, sharedText } from '../metric';
+import { metricBy, metricIn, sharedName, sharedText } from '../metric';
 import { isMissing } from '../model';
 import { type Curve, LineChart } from '../parts/charts';
 import { Banner, Card, Link, markedIn } from '../parts/elements';
@@ -147,10 +147,11 @@ function Comparison({ names, runs }: Compared): JSX.Element {
         <div class="charts">
           {isScored && (
             <LineChart
-              title={`${capital(chosenMetric?.name ?? sharedName(kinds))} by ${axis}`}
+              title={`${capital(chosenMetric?.name ?? sharedName(views.map((view) => metricIn(view))))} by ${axis}`}
               xLabel={axis}
               format={chosenMetric?.text ?? sharedText(kinds)}
               curves={scores}
+              span={metricBy(criterion, kinds[0]!).axisSpan}
               includes={views.flatMap((view) => rangeOfChance(view, criterion))}
             />
           )}

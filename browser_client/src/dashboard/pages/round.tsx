@@ -186,7 +186,7 @@ function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JS
   const previous = view.visitors?.went_back.get(round.round) ?? round.round - 1;
   const before = previous === 0 ? view.base : view.rounds.get(previous)?.score;
   const showsChange =
-    view.has.interim_models && !onlyGuesses(view.has, previous) && areComparable(view, round.round - 1, round.round);
+    view.has.interim_models && !onlyGuesses(view.has, previous) && areComparable(view, previous, round.round);
   const examples = `test ${thingsOf(view.kind)}`;
   const [main, ...others] = reportedCriteria(view);
   const criteria = [main, ...others.filter(isNamed)];

@@ -6,7 +6,7 @@ import { listedContents } from '../../runs/contents';
 import { MAX_RUNS } from '../compare/by_run';
 import { useModel } from '../context';
 import { capital, counted, quantity } from '../format';
-import { sharedName } from '../metric';
+import { metricOf, sharedName } from '../metric';
 import { isMissing, titleOf } from '../model';
 import { Card, Chip, ExternalText, FileButton, Link } from '../parts/elements';
 import { Heading } from '../parts/heading';
@@ -36,7 +36,7 @@ export function RunsPage(): JSX.Element {
   // `further` names a metric, such as the recall, that a row shows before its accuracy. The heading must then be
   // general.
   const hasFurther = lines.some(({ result }) => result?.further);
-  const scoreName = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => kind)));
+  const scoreName = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => metricOf(kind))));
   const scoreHeading = lines.some((line) => listedContents(line).study) ? 'Result' : scoreName;
   const toggle = (run: string): void =>
     setChosen(chosen.includes(run) ? chosen.filter((other) => other !== run) : [...chosen, run]);

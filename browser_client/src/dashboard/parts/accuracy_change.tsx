@@ -1,8 +1,8 @@
 /** Shows how a run has changed accuracies. The cards for classes and for users share these parts. */
 import type { ComponentChildren, JSX } from 'preact';
 import { NO_CLEAR_CHANGE, verdictOn } from '../../runs/chance';
-import { changeText, formatPoints, percent } from '../format';
-import { shownChange } from '../metric';
+import { changeText, signedCount } from '../format';
+import { wholePointsText } from '../metric';
 
 interface AccuracyRowProps {
   /** Accuracy as a fraction of 1. */
@@ -21,11 +21,8 @@ interface AccuracyRowProps {
 /** A row of a table with an accuracy before and after a run: a ring and a dot, and a line that connects them. */
 export function AccuracyRow(props: AccuracyRowProps): JSX.Element {
   const { before, after, title, examples = null, evidence, children } = props;
-  // The change is in percentage points or in examples. `shownChange` subtracts the rounded percentages, so that the
-  // three numbers in the row agree.
-  const change = Math.round(
-    examples === null ? 100 * shownChange({ text: percent }, before, after) : examples * (after - before),
-  );
+  const change =
+    examples === null ? wholePointsText(before, after) : signedCount(Math.round(examples * (after - before)));
   const tone = verdictOn('share', before, after, evidence);
   const left = 100 * Math.min(before, after);
   const right = 100 * Math.max(before, after);
@@ -45,7 +42,7 @@ export function AccuracyRow(props: AccuracyRowProps): JSX.Element {
         </div>
       </td>
       <td data-tone={tone} title={tone === 'unclear' ? NO_CLEAR_CHANGE : undefined}>
-        {formatPoints(change)}
+        {change}
       </td>
     </tr>
   );

@@ -51,6 +51,8 @@ interface Props {
   readonly end?: number | undefined;
   /** Values that the y axis includes besides those of the curves. */
   readonly includes?: readonly number[];
+  /** The furthest that the y axis reaches below the highest point. */
+  readonly span?: number | undefined;
   /** The x value that the legend shows while the pointer is elsewhere. The default is the first curve's last one. */
   readonly restsAt?: number | undefined;
   readonly height?: number | undefined;
@@ -74,7 +76,7 @@ function Plot(props: Props): JSX.Element {
   latest.current = { data, includes, restsAt };
   // Create the chart once for each set of curves. New data only updates it. Create it before the browser paints,
   // because the height of its legend would move everything below it.
-  const shape = JSON.stringify([title, curves.map(({ name, colour, dashed }) => [name, colour, dashed])]);
+  const shape = JSON.stringify([title, props.span, curves.map(({ name, colour, dashed }) => [name, colour, dashed])]);
   useLayoutEffect(() => {
     const element = container.current!;
     const scheme = matchMedia('(prefers-color-scheme: dark)');
@@ -158,7 +160,7 @@ export function aligned(curves: readonly Curve[], end?: number): (number | null)
  * holds the x values, and series 1 is the first curve.
  */
 function options(
-  { curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
+  { curves, xLabel, hasSeconds, format, span = Infinity, height = HEIGHT }: Props,
   element: HTMLElement,
   current: () => Pick<Props, 'includes' | 'restsAt'>,
 ): uPlot.Options {
@@ -179,7 +181,10 @@ function options(
     cursor: { points: { size: 8 }, drag: { x: false, y: false } },
     legend: { live: true, markers: { dash: (_, series) => (curves[series - 1]?.dashed ? 'dashed' : 'solid') } },
     hooks: { ready: [rest], setData: [rest], setLegend: [rest] },
-    scales: { x: { time: false }, y: { range: (_, low, high) => yRange(low, high, current().includes ?? []) } },
+    scales: {
+      x: { time: false },
+      y: { range: (_, low, high) => yRange(Math.max(low, high - span), high, current().includes ?? []) },
+    },
     axes: [
       {
         ...axis,

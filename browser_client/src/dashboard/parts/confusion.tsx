@@ -6,6 +6,7 @@ import { useState } from 'preact/hooks';
 import type { RunContents } from '../../runs/contents';
 import { changes, type ClassChange, type ClassResults, mostFrequent } from '../../runs/details';
 import { sum } from '../../runs/statistics';
+import { toDecimals } from '../format';
 import { MAX_CLASSES } from './class_measures';
 import { hasFewExamples, widthFor } from './classes';
 import { Card, Choice } from './elements';
@@ -40,7 +41,7 @@ export function Confusion({ details, has }: { details: ClassResults; has: RunCon
     const count = countOf(truth, index);
     const share = count / Math.max(1, truth.examples);
     const isShown = showsCounts ? count > 0 : share >= SMALLEST_SHOWN_SHARE;
-    const number = showsCounts ? count : Math.round(100 * share);
+    const number = showsCounts ? count : toDecimals(100 * share, 0);
     return (
       <td
         key={index}

@@ -5,7 +5,7 @@
 import type { JSX } from 'preact';
 import type { ScoredRound } from '../../runs/best';
 import { measuredClasses } from '../../runs/class_measures';
-import { comparisonOf, labelCounts } from '../../runs/comparison';
+import { comparisonOf } from '../../runs/comparison';
 import { estimatesFromAllRows } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
 import { shownModel } from '../../runs/result';
@@ -13,8 +13,7 @@ import type { RunView } from '../../runs/run_view';
 import { doubtsOfUsers } from '../../runs/site_joins';
 import { sum } from '../../runs/statistics';
 import { BETTER_RECALL, GUESSED_AUC, USEFUL_AUC } from '../../schemas/generated/results';
-import { percent } from '../format';
-import { metricIn } from '../metric';
+import { ACCURACY, AUC, metricIn, scoreText } from '../metric';
 import type { OpenRun } from '../model';
 import { labelDoubts } from '../run/label_doubts';
 import { runStartOf } from '../run_objects';
@@ -36,7 +35,7 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
 function doubtsOfLabels({ playback }: OpenRun, details: ClassResults | null): string[] {
   const comparison = comparisonOf(playback);
   if (comparison === null) return [];
-  const { by_class } = labelCounts(playback);
+  const { by_class } = playback.view.label_counts;
   const classes = details?.classes.map((name, index) => ({
     name,
     labels: by_class.get(index) ?? 0,
@@ -62,10 +61,10 @@ function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
 export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null, measure = 'accuracy'): string {
   const isRegression = score.mean_absolute_error !== null;
   // For a model that estimates a number, `accuracy` holds R², which is 0 for always guessing the mean.
-  if (isRegression) return score.accuracy! > 0 ? '' : 'the mean of the test examples';
+  if (isRegression) return score.accuracy! > 0 ? '' : `the mean of the test examples: ${scoreText(score)}`;
   if (details === null) {
     // Sites can withhold the confusion matrix, and with it the sizes of the classes.
-    return score.auc !== null && score.auc <= GUESSED_AUC ? `at random: AUC ${score.auc.toFixed(3)}` : '';
+    return score.auc !== null && score.auc <= GUESSED_AUC ? `at random: AUC ${AUC.text(score.auc)}` : '';
   }
   const classes = measuredClasses(details, 'updated');
   if (classes.length < 2) return '';
@@ -80,13 +79,14 @@ export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults
   // The recalls of a constant prediction add up to 1. A model with a clearly higher sum finds rare classes, which is
   // useful whatever its accuracy is.
   const recalls = sum(classes.map(({ recall }) => recall!));
-  if (recalls > BETTER_RECALL) return '';
+  const ranksBetterThanChance = score.auc === null || score.auc > 0.5;
+  if (recalls > BETTER_RECALL && ranksBetterThanChance) return '';
 
-  const accuracyOf = (count: number): string => percent(count / total, 1);
+  const accuracyOf = (count: number): string => ACCURACY.text(count / total);
   let text = `the most frequent class: ${measure} ${accuracyOf(correct)} against ${accuracyOf(correctByGuess)}`;
   if (correct > correctByGuess) text += ', which is within chance';
   // A high AUC means that the probabilities tell the classes apart, even if the largest class always wins.
   const auc = score.auc ?? 0;
-  if (auc >= USEFUL_AUC) text += `; only its probabilities are better (AUC ${auc.toFixed(3)})`;
+  if (auc >= USEFUL_AUC) text += `; only its probabilities are better (AUC ${AUC.text(auc)})`;
   return text;
 }

@@ -57,6 +57,7 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
         end={end}
         restsAt={axis === 'round' ? shownModel(view)?.round : undefined}
         includes={rangeOfChance(view, criterion)}
+        span={metric.axisSpan}
         format={metric.text}
         curves={curves}
       />

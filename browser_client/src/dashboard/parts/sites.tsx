@@ -217,6 +217,7 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
         height={CHART_HEIGHT}
         includes={leastRange(metric.spread, shownValue, heldOut)}
         end={until ?? lastRoundOfAxis(roundsDone(view), roundsNeeded(view))}
+        span={metric.axisSpan}
         format={metric.text}
         curves={[
           { name: 'together', colour: 'accent', points: together },

@@ -7,15 +7,16 @@
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
 import { sleep } from '../../objects/requests';
+import { shownChange } from '../../runs/chance';
 import { changes, type ClassResults } from '../../runs/details';
 import { chosenModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { needsMeasurement, summaryOf, userResults } from '../../runs/user_results';
 import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/generated/results';
 import { useRunName } from '../context';
-import { capital, counted, percent, quantity, signedPoints } from '../format';
+import { capital, counted, percent, quantity } from '../format';
 import { type Loadable, useLoaded } from '../loading';
-import { ACCURACY, metricIn, ownMetricIn, shownChange } from '../metric';
+import { ACCURACY, metricIn, ownMetricIn } from '../metric';
 import type { OpenRun } from '../model';
 import { AccuracyRow } from './accuracy_change';
 import { Card, ExternalText, Link, ReservedCards } from './elements';
@@ -137,7 +138,7 @@ function Distributions({ summary, measure }: { summary: UserSummary; measure: st
               </th>
               <td>{percent(first, 1)}</td>
               <td>{percent(last, 1)}</td>
-              <td>{signedPoints(100 * shownChange(ACCURACY, first, last))}</td>
+              <td>{ACCURACY.change(shownChange(ACCURACY, first, last))}</td>
             </tr>
           );
         })}

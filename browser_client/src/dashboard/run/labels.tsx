@@ -1,10 +1,9 @@
 /** The card with the number of labels of each class, in a run with a labeller. */
 import type { JSX } from 'preact';
-import { useMemo } from 'preact/hooks';
-import { type Baseline, baselineOf, type LabelCounts, labelCounts } from '../../runs/comparison';
+import { type Baseline, baselineOf } from '../../runs/comparison';
 import { type ClassResults, displayName } from '../../runs/details';
 import { sum } from '../../runs/statistics';
-import { counted, quantity } from '../format';
+import { counted, quantity, toDecimals } from '../format';
 import type { OpenRun } from '../model';
 import { Card, ExternalText } from '../parts/elements';
 import { useRanked } from '../run_objects';
@@ -18,23 +17,17 @@ interface Row {
   readonly labels: number;
 }
 
-/** Count the labels again only when another user has got some. */
-export function useLabelCounts({ playback }: OpenRun): LabelCounts {
-  return useMemo(() => labelCounts(playback), [playback, playback.view.labelled.size]);
-}
-
 /** Return the baseline without training, if the run has one, once no further labels can come. */
-export function useBaseline(run: OpenRun, counts: LabelCounts): Baseline | null {
-  const { has, labelled, users, finished_at } = run.playback.view;
+export function useBaseline(run: OpenRun): Baseline | null {
+  const { has, labelled, label_counts, users, finished_at } = run.playback.view;
   const ranked = useRanked(run, has.labeller && has.images && !has.untrained_base);
   const isLabelling = labelled.size < users && finished_at === null;
   if (ranked.length === 0 || labelled.size === 0 || isLabelling) return null;
-  return baselineOf(ranked, counts);
+  return baselineOf(ranked, label_counts);
 }
 
-export function LabelsByClass(props: { run: OpenRun; counts: LabelCounts; details: ClassResults }): JSX.Element | null {
-  const { run, counts, details } = props;
-  const { has } = run.playback.view;
+export function LabelsByClass({ run, details }: { run: OpenRun; details: ClassResults }): JSX.Element | null {
+  const { has, label_counts: counts } = run.playback.view;
   if (!has.labeller || !has.classes || counts.by_class.size === 0) return null;
   const rows = details.classes
     .map((name, index) => ({ index, name: displayName(name), labels: counts.by_class.get(index) ?? 0 }))
@@ -50,7 +43,7 @@ export function LabelsByClass(props: { run: OpenRun; counts: LabelCounts; detail
         {counts.by_person > 0 ? counted(counts.by_person) : 'none'} of them.
         {counts.by_person > 0 &&
           counts.labeller_weight < 1 &&
-          ` A person's label has the weight 1, and one of the labeller ${counts.labeller_weight.toFixed(2)}.`}
+          ` A person's label has the weight 1, and one of the labeller ${toDecimals(counts.labeller_weight, 2)}.`}
       </p>
       <Bars rows={rows.slice(0, SHOWN_CLASSES)} most={most} />
       {further.length > 0 && (

@@ -4,7 +4,7 @@
 import type { JSX } from 'preact';
 import { agreementOf } from '../../runs/agreement';
 import { resultOf } from '../../runs/best';
-import { NO_CLEAR_CHANGE, verdictOn } from '../../runs/chance';
+import { NO_CLEAR_CHANGE, shownChange, verdictOn } from '../../runs/chance';
 import { type Baseline, comparisonOf, gainsInWords } from '../../runs/comparison';
 import { hasEvaluations } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
@@ -14,7 +14,7 @@ import { shownModel } from '../../runs/result';
 import { roundsDone, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
 import { asSentence, capital } from '../format';
-import { ACCURACY, errorText, shownChange } from '../metric';
+import { ACCURACY, errorText } from '../metric';
 import type { OpenRun } from '../model';
 import { Change } from '../parts/change';
 import { ExternalText, Figure } from '../parts/elements';
@@ -24,7 +24,7 @@ import { roundName } from '../run_texts';
 import { wordingOf } from '../wording';
 import { AgreementFigures } from './agreement';
 import { useBaseName } from './base_name';
-import { LabelsByClass, useBaseline, useLabelCounts } from './labels';
+import { LabelsByClass, useBaseline } from './labels';
 import { roundsText } from './progress_text';
 import { type Reading, readingsOf } from './readings';
 
@@ -34,12 +34,11 @@ interface Props {
 }
 
 export function Quality({ run, details }: Props): JSX.Element {
-  const counts = useLabelCounts(run);
-  const baseline = useBaseline(run, counts);
+  const baseline = useBaseline(run);
   return (
     <>
       <QualityCard {...{ run, details, baseline }} />
-      {details && <LabelsByClass {...{ run, counts, details }} />}
+      {details && <LabelsByClass {...{ run, details }} />}
     </>
   );
 }

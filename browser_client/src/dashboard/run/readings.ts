@@ -5,15 +5,7 @@
  * the most frequent class, or a site that trains alone. The first reading leads the page. That is usually the accuracy,
  * but another one comes first where the accuracy says little, as with a rare class.
  */
-import {
-  areComparable,
-  bestRound,
-  isIndependent,
-  isOutdone,
-  keptRounds,
-  resultOf,
-  type ScoredRound,
-} from '../../runs/best';
+import { bestRound, isIndependent, isOutdone, reportedScore, resultOf, type ScoredRound } from '../../runs/best';
 import { examplesOfMean } from '../../runs/chance';
 import {
   guessOf,
@@ -27,7 +19,7 @@ import { hasBestRound, onlyGuesses } from '../../runs/contents';
 import { type ClassMeasure, classOf, isNamed, needsClasses, valueIn } from '../../runs/criterion';
 import { changes, type ClassResults, displayName } from '../../runs/details';
 import { userCurves } from '../../runs/real_users';
-import { countInResult, heldOutCount, shownModel } from '../../runs/result';
+import { baseScoreOf, countInResult, heldOutCount, shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { sum } from '../../runs/statistics';
 import type { Pool } from '../../runs/visitors';
@@ -111,13 +103,6 @@ function reading(
   return { ...measured, model: shown.round === 0 ? baseName : trained, alternatives };
 }
 
-/**
- * Return whether the base model is a fair alternative. It must have been measured on the examples of the same sites. In
- * a regression (no `interim_models`), it is only the solver's starting point.
- */
-const hasBase = ({ view, shown }: Evidence): boolean =>
-  shown.round > 0 && view.has.interim_models && !view.has.untrained_base && areComparable(view, 0, shown.round);
-
 const alwaysText = (name: string): string => `always “${displayName(name)}”`;
 
 /** Name the examples on which the model was measured, with their number if they are few. */
@@ -147,16 +132,14 @@ function examplesBehind({ view, shown, details }: Evidence, criterion: string): 
 function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const { view, shown, baseName } = evidence;
   const details = detailsOfResult(evidence);
-  const valueOf = (model: ScoredRound): number | null => valueIn(resultOf(view, model), criterion, view.best_by);
-  const value = valueOf(shown);
+  const value = valueIn(resultOf(view, shown), criterion, view.best_by);
   if (value === null) return [];
   const metric = metricIn(view, criterion);
   const examples = countInResult(view, shown, examplesBehind(evidence, criterion));
   // The pooled value is measured on all held-out examples together, even if they are at several sites.
   const pooled = { metric, value, examples, label: metric.name + measuredOn(criterion, examplesText(evidence)) };
 
-  const baselines = [];
-  if (hasBase(evidence)) baselines.push({ name: baseName, value: valueOf(keptRounds(view)[0]!) });
+  const baselines = [{ name: baseName, value: valueIn(baseScoreOf(view, shown), criterion, view.best_by) }];
   const guess = details !== null && view.has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
   if (guess !== null) baselines.push({ name: alwaysText(guess.name), value: guess.values.get(criterion) ?? null });
   // For a numeric label, the default criterion is R², which is 0 for always predicting the mean.
@@ -208,7 +191,7 @@ function meanOfSites(
  * get one mean instead, and a single class also gets its precision.
  */
 function ofClasses(evidence: Evidence): Reading[] {
-  const { view, baseName } = evidence;
+  const { view, shown, baseName } = evidence;
   if (evidence.details === null || !view.has.classes) return [];
   // An earlier version has counted the classes only among all test examples, which the labels then name.
   const details = detailsOfResult(evidence) ?? evidence.details;
@@ -221,7 +204,7 @@ function ofClasses(evidence: Evidence): Reading[] {
   // The rival is the only alternative of these readings. Without classes, it has no value and is left out.
   const rival = isBaseBelowGuess
     ? { name: alwaysText(guess.name), classes: guess.classes }
-    : { name: baseName, classes: hasBase(evidence) ? measuredClasses(details, 'base') : [] };
+    : { name: baseName, classes: baseScoreOf(view, shown) ? measuredClasses(details, 'base') : [] };
   const things = thingsOf(view.kind);
   const counts = (examples: number): string =>
     isOnSplit ? `${quantity(examples, things)} of the test split` : quantity(examples, `test ${things}`);
@@ -261,7 +244,7 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   const best = view.finished_at === null ? bestRound(view) : null;
   if (best === null || best.round === shown.round || !hasBestRound(view.has)) return [];
   if (onlyGuesses(view.has, best.round)) return [];
-  const value = valueIn(best.halves?.report ?? best.score, view.best_by, view.best_by);
+  const value = valueIn(reportedScore(best), view.best_by, view.best_by);
   const metric = metricIn(view, view.best_by);
   // One half of the examples has selected the round, so another round can look better on all examples or on the report
   // half. The label then avoids the word "best".

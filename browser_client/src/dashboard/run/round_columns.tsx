@@ -7,7 +7,7 @@ import { formatSeconds } from '../../runs/durations';
 import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
 import { measuresOwn, ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
 import { roundSeconds } from '../../runs/timing';
-import { capital, counted, NONE, quantity, toDecimals } from '../format';
+import { capital, counted, NONE, quantity } from '../format';
 import { errorText, furtherCriterion, metricBy, metricIn, metricOf, reportedCriteria, ownMetricIn } from '../metric';
 import { epsilonText } from '../parts/privacy';
 import type { ColumnHeading } from '../parts/tables';
@@ -40,16 +40,16 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
   // Without held-out examples on the server, there are scores only once sites have scored the untrained model (`base`).
   const isScored = has.held_out || view.base !== null;
   const reported: readonly string[] = isScored ? reportedCriteria(view) : [];
-  const decimalColumn = (heading: string, criterion: string): RoundColumn =>
-    textColumn(heading, ({ score }) => toDecimals(valueIn(score, criterion, best_by), 3));
+  const columnOf = (criterion: string): RoundColumn => {
+    const metric = metricBy(criterion, kind);
+    const heading = isNamed(criterion) ? metric.name : capital(metric.name);
+    return textColumn(heading, ({ score }) => metric.text(valueIn(score, criterion, best_by)));
+  };
 
   // A further criterion, such as F1, comes first if it selects the best round, or if the accuracy hides failing
   // classes.
   const further = furtherCriterion(view, scoredRounds(view).at(-1)?.score);
-  if (further !== null) {
-    const metric = metricBy(further, kind);
-    yield textColumn(capital(metric.name), ({ score }) => metric.text(valueIn(score, further, best_by)));
-  }
+  if (further !== null) yield columnOf(further);
   if (reported.includes('accuracy')) yield accuracyColumn(view);
   if (showsOwnAccuracy(view)) yield ownAccuracyColumn(view);
   // A run with visitors may have no evaluations at all.
@@ -61,8 +61,8 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
     const title = 'Images with the patch that the model takes for the target class of the backdoor';
     yield textColumn({ text: 'Backdoor', title }, ({ score }) => metricOf(kind).text(score?.backdoor ?? null));
   }
-  if (reported.includes('loss')) yield decimalColumn('Loss', 'loss');
-  for (const criterion of reported.filter(isNamed)) yield decimalColumn(metricBy(criterion, kind).name, criterion);
+  if (reported.includes('loss')) yield columnOf('loss');
+  yield* reported.filter(isNamed).map(columnOf);
   if (view.pooled.size > 0) yield scoringSitesColumn(view);
 }
 
@@ -99,7 +99,7 @@ function accuracyColumn(view: RunView): RoundColumn {
   const textOf = (round: RoundView): string => {
     // The head of a dropped round's row already says that it has failed.
     if (round.failed && !round.isDropped) return 'failed';
-    return metric.text(round.score?.accuracy ?? null);
+    return metric.text(valueIn(round.score, 'accuracy', view.best_by));
   };
   // The next column can have the accuracy on the users' own examples, so this heading names the held-out ones.
   if (!view.has.classes || !view.has.held_out) return textColumn(capital(metric.name), textOf);

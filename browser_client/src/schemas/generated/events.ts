@@ -216,6 +216,7 @@ export const Score = record({
   f1: optional(real),
   auc: optional(real),
   of_class: optional(real),
+  negative_r2: optional(real),
   metrics: withDefault(named(real), {}),
   left_out: withDefault(list(literal('matrix', 'auc', 'auc_of_halves', 'calibration')), []),
 });

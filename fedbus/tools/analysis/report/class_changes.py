@@ -6,14 +6,13 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.measures import ACCURACY
-from fedbus.agents.core.views.chance import NO_CLEAR_CHANGE, verdict_on
+from fedbus.agents.core.views.chance import NO_CLEAR_CHANGE, verdict_on, whole_points_text
 from fedbus.tools.analysis.report.class_text import quoted_name
 from fedbus.tools.analysis.report.content import ClassReport
+from fedbus.tools.views.classes import FEW_CLASS_EXAMPLES
 
 _SHOWN_CLASSES = 2
 """Maximum number of improved and of worsened classes that a line names."""
-_FEW_EXAMPLES = 10
-"""In a class with fewer held-out examples, a single one changes the accuracy by more than ten points."""
 
 
 class Change(NamedTuple):
@@ -73,13 +72,6 @@ def _named(side: Sequence[Change]) -> str:
 
 def _amount(change: Change) -> str:
     """Return the change in points. For a class with few examples, return the counts of correct predictions instead."""
-    if change.examples >= _FEW_EXAMPLES:
-        # Pages show a class in whole percentages, and subtract those.
-        shown = round(100 * change.final) - round(100 * change.base)
-        return in_points(shown or change.points)
+    if change.examples >= FEW_CLASS_EXAMPLES:
+        return whole_points_text(change.base, change.final)
     return f"from {change.base * change.examples:.0f} to {change.final * change.examples:.0f} of {change.examples}"
-
-
-def in_points(points: float) -> str:
-    """Format a change in whole percentage points, or with one significant digit if it is less than one point."""
-    return f"{points:+.0f}" if abs(points) >= 1 else f"{points:+.1g}"

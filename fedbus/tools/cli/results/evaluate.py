@@ -12,7 +12,7 @@ import typer
 from rich.table import Column, Table
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
-from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure
+from fedbus.agents.core.schemas.measures import ACCURACY, LOSS, MEASURES, Measure
 from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.tools.cli.shared.console import console
@@ -116,7 +116,7 @@ def comparison_table(result: ModelComparison) -> Table:
     _add_change(table, a.metric, a.value, b.value, result.images)
     _, loss_a = a.value_and_loss
     _, loss_b = b.value_and_loss
-    table.add_row("loss", f"{loss_a:.4f}", f"{loss_b:.4f}", f"{loss_b - loss_a:+.4f}")
+    _add_change(table, LOSS, loss_a, loss_b)
     for key, measure in MEASURES.items():
         # ``needs`` is set for measures that only some models have. The others, accuracy and loss, are listed above.
         if measure.needs:

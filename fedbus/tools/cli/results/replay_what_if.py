@@ -10,6 +10,7 @@ from rich import box
 from rich.table import Table
 
 from fedbus.agents.core.schemas.measures import Measure
+from fedbus.agents.core.views.chance import shown_change
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.bus.process.outputs import Output
 from fedbus.bus.recording.files import RecordingContent
@@ -95,7 +96,7 @@ def _rounds_table(rounds: Sequence[OtherRound], metric: Measure) -> Table:
             str(row.round),
             metric.text(row.recorded_accuracy),
             metric.text(row.accuracy),
-            metric.change(row.accuracy - row.recorded_accuracy),
+            metric.change(shown_change(metric, row.recorded_accuracy, row.accuracy)),
             f"{row.recorded_loss:.3f}",
             f"{row.loss:.3f}",
             str(row.updates),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.tools.analysis.report.class_changes import both_sides, in_points, sides_in_a_line
+from fedbus.tools.analysis.report.class_changes import both_sides, sides_in_a_line
 from fedbus.tools.analysis.report.content import ClassReport
 
 
@@ -41,11 +41,11 @@ def test_a_line_names_the_largest_changes_of_both_sides(changed: dict[str, int],
 
 
 def test_a_class_with_few_examples_gets_their_numbers() -> None:
-    assert "better: chow from 0 to 6 of 6;" in sides_in_a_line([ClassReport(name="chow", images=6, base=0, final=1)])
+    assert "chow from 0 to 59 of 59;" in sides_in_a_line([ClassReport(name="chow", images=59, base=0, final=1)])
 
 
 def test_a_change_of_less_than_one_point_is_not_rounded_to_zero() -> None:
-    assert [in_points(points) for points in (-0.04, -0.5, -1.0, -13.6, 99.5)] == ["-0.04", "-0.5", "-1", "-14", "+100"]
+    assert "worse: bag -0.4" in sides_in_a_line([ClassReport(name="bag", images=200_000, base=0.504, final=0.5)])
 
 
 def test_a_class_that_differs_by_chance_is_not_named() -> None:
