@@ -179,7 +179,7 @@ async def test_a_client_pauses_stops_and_starts_until_the_run_is_over(school: Sc
         await wait_for(lambda: not page.visitor.page.workers)
         await page.do("client.start()")
         await page.reaches("finished")
-        assert (await page.do("offers.length"), len(page.visitor.sockets)) == (1, 2)
+        assert (await page.do("offers.length"), len(page.visitor.sockets)) == (1, 3)
 
 
 @pytest.mark.large

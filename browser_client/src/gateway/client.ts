@@ -61,6 +61,8 @@ export interface ClientView {
   connection: ConnectionState;
   /** True while the client takes tasks: from `start` until it pauses, ends or fails. */
   running: boolean;
+  /** True from `pause` until the client starts again or ends. */
+  paused: boolean;
   /** Empty until the trainer has chosen an engine. */
   engine: string;
   /** Why this engine was chosen. */
@@ -107,6 +109,7 @@ export class Client {
   readonly view: ClientView = {
     connection: 'closed',
     running: false,
+    paused: false,
     engine: '',
     engineReason: '',
     speed: null,
@@ -170,6 +173,7 @@ export class Client {
   start(): void {
     if (this.#crash !== null) return this.#fail(this.#crash);
     this.view.running = true;
+    this.view.paused = false;
     this.view.stuck = false;
     this.view.problem = '';
     if (!this.#isMeasureRequested) this.trainer.post({ type: 'measure' });
@@ -178,10 +182,11 @@ export class Client {
     this.#proceed();
   }
 
-  /** Finish the task in training, and return the queued ones to the gateway. */
+  /** Return the queued tasks to the gateway, finish the one in training, and then disconnect. */
   pause(): void {
+    this.view.paused ||= this.view.running;
     this.#stopTraining('the client paused');
-    this.onChange();
+    this.#proceed();
   }
 
   /** Hold at most so many tasks from now on. With 0, also abandon those that the client has. */
@@ -217,6 +222,7 @@ export class Client {
   /** Leave the gateway, and do not reconnect. */
   end(): void {
     this.view.running = false;
+    this.view.paused = false;
     this.leave();
     this.#connection.stop();
   }
@@ -448,6 +454,8 @@ export class Client {
     const tasks = [...this.#tasks.values()];
     this.#trainNext(tasks);
     this.#requestTask(tasks);
+    // The gateway counts every connection as a client that can train.
+    if (this.view.paused && tasks.length === 0 && this.#connection.state !== 'closed') this.#connection.stop();
     this.view.current = tasks.find(({ stage }) => stage === 'training') ?? null;
     this.#updateShown();
     this.view.uploads = tasks.flatMap(({ upload }) => upload ?? []);

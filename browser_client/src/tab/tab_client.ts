@@ -173,6 +173,6 @@ export class TabClient {
 export function stateOf(view: ClientView): TabState {
   if (view.stuck) return 'error';
   if (view.current !== null) return 'training';
-  if (!view.running) return view.connection === 'closed' ? 'idle' : 'paused';
+  if (!view.running) return view.paused ? 'paused' : 'idle';
   return view.connection === 'open' ? 'waiting' : 'connecting';
 }

@@ -320,6 +320,23 @@ describe('the client', () => {
     expect(client.view).toMatchObject({ stuck: true, running: false, connection: 'closed' });
   });
 
+  test('disconnects when paused, so that no run counts on it, and connects again to continue', () => {
+    client.pause();
+    expect(client.view).toMatchObject({ connection: 'closed', paused: true });
+    client.start();
+    network.welcome();
+    expect(network.socket.types()).toEqual(['hello', 'ready']);
+  });
+
+  test('stays connected after a pause until its last update is accepted', () => {
+    assign('a');
+    client.pause();
+    trainer.finish('a');
+    expect(client.view.connection).toBe('open');
+    network.socket.receive({ type: 'upload.accepted', lease: 'a', upload: 1 });
+    expect(client.view).toMatchObject({ connection: 'closed', done: 1 });
+  });
+
   test('finishes its task after a pause, returns the queued one and accepts no others', () => {
     assign('a');
     assign('b');

@@ -38,7 +38,7 @@ NO_AGENT = Obstacle(
 NO_CLIENT = Obstacle(
     kind="client",
     problem="no client is connected",
-    advice="let a tab of the dashboard train, or start one",
+    advice="let a tab of the dashboard train, continue a paused one, or start a client",
     command=START_CLIENT,
 )
 NO_RESPONDING_CLIENT = Obstacle(

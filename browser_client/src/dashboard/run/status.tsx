@@ -114,7 +114,7 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
       return (
         dashboard.hasRole('train') && (
           <Link class="button" to={{ view: 'train' }}>
-            Train in this tab
+            {dashboard.tab?.participation?.view.paused ? 'Continue in this tab' : 'Train in this tab'}
           </Link>
         )
       );
