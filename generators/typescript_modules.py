@@ -386,7 +386,7 @@ ONLY = {
     "Resizing": "shortest_edge whole rounded",
     "RunConfig": "rounds labelling training kind asynchronous held_back attack protection strategy "
     "best_by stop_after stop_at sites visitors images_per_user fit",
-    "RunDataset": "scaling table truth",
+    "RunDataset": "held_out scaling table truth",
     "TextClassifierSpec": "tokens vocabulary padding classes",
     "TextSpec": "tokens classes",
     "TrainingSpec": "personal ditto encoding epochs augmentations select",

@@ -49,6 +49,13 @@ export function runStartOf(run: OpenRun): RunStart | null {
   return started === undefined ? null : (JSON.parse(started.json) as { data: RunStart }).data;
 }
 
+/** Fetch the description of a run's dataset. Return null if a recording has left it out. */
+export async function datasetOf(run: OpenRun): Promise<RunDataset | null> {
+  const start = runStartOf(run);
+  const bytes = start && (await run.object(start.dataset));
+  return bytes && parseJson(bytes, RunDataset, 'dataset');
+}
+
 /**
  * Load how the examples of the run `name` were made from a table: its columns, and the scaling of their values. With
  * `name` null, nothing is loaded.
@@ -65,11 +72,8 @@ export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
       return { scaling, schema };
     }
     // In a recording, both are part of the dataset's description, which may have been left out.
-    const start = runStartOf(run);
-    const bytes = start && (await run.object(start.dataset));
-    if (bytes === null) return UNKNOWN_ORIGIN;
-    const { scaling, table } = parseJson(bytes, RunDataset, 'dataset');
-    return { scaling, schema: table };
+    const dataset = await datasetOf(run);
+    return dataset === null ? UNKNOWN_ORIGIN : { scaling: dataset.scaling, schema: dataset.table };
   });
 }
 
@@ -93,10 +97,8 @@ const TRUTH: Check<ReadonlyMap<string, readonly number[]>> = (value, where) =>
 
 /** Read the true classes from a recording, which may have left them out. */
 async function recordedTruth(run: OpenRun): Promise<Checked<typeof TRUTH> | null> {
-  const start = runStartOf(run);
-  if (start === null || run.playback.view.has.labeller) return null;
-  const dataset = await run.object(start.dataset);
-  const ref = dataset && parseJson(dataset, RunDataset, 'dataset').truth;
+  if (run.playback.view.has.labeller) return null;
+  const ref = (await datasetOf(run))?.truth ?? null;
   const truth = ref && (await run.object(ref));
   return truth && parseJson(truth, TRUTH, 'truth');
 }

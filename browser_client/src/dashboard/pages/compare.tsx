@@ -14,6 +14,7 @@ import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { ByClass } from '../compare/by_class';
 import { ByRun, type Compared, MAX_RUNS, titleAmong } from '../compare/by_run';
+import { OtherData } from '../compare/other_data';
 import { Results } from '../compare/results';
 import { useModel } from '../context';
 import { capital, NONE, percent, toDecimals } from '../format';
@@ -135,6 +136,7 @@ function Comparison({ names, runs }: Compared): JSX.Element {
   const kinds = views.map(({ kind }) => kind);
   return (
     <>
+      <OtherData names={names} runs={runs} />
       <Card
         title="Curves"
         aside={

@@ -88,5 +88,10 @@ export const TableSchema = record({
 export type TableSchema = Checked<typeof TableSchema>;
 
 /** The dataset of a run: references to the examples of all users, and to the test examples. */
-export const RunDataset = record({ truth: optional(Ref), scaling: optional(Scaling), table: optional(TableSchema) });
+export const RunDataset = record({
+  held_out: optional(Ref),
+  truth: optional(Ref),
+  scaling: optional(Scaling),
+  table: optional(TableSchema),
+});
 export type RunDataset = Checked<typeof RunDataset>;
