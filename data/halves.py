@@ -30,16 +30,16 @@ def first_half(groups: Groups, labels: Labels, start: Mask | None = None) -> Mas
     is_first = np.zeros(len(firsts), bool) if start is None else start[firsts]
     taking_turns = order if start is None else order[sizes[order] > 1]
     is_first[taking_turns] = np.arange(len(taking_turns)) % 2 == 1
-    is_first[order] = _balanced(sizes[order], is_first[order])
+    is_first[order] = balanced(sizes[order], is_first[order], len(groups) // 2)
     return is_first[group_of]
 
 
-def _balanced(sizes: NDArray[np.intp], is_first: Mask) -> Mask:
-    """Move a group or exchange two, for as long as that brings the first half closer to its size."""
-    # An empty group in each half turns a move into an exchange.
+def balanced(sizes: NDArray[np.intp], is_first: Mask, wanted: int) -> Mask:
+    """Move a group or exchange two, for as long as that brings the first of two parts closer to the wanted size."""
+    # An empty group in each part turns a move into an exchange.
     sizes = np.append(sizes, [0, 0])
     is_first = np.append(is_first, [True, False])
-    while surplus := sizes[is_first].sum() - sizes.sum() // 2:
+    while surplus := sizes[is_first].sum() - wanted:
         leaving, entering = np.unique(sizes[is_first]), np.unique(sizes[~is_first])
         remaining = np.abs(surplus - (leaving[:, None] - entering))
         if remaining.min() >= abs(surplus):

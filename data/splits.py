@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import compress, groupby
 from typing import Literal
 
 import numpy as np
@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Groups, Related, sizes_of
-from fedbus.data.halves import with_even_halves
+from fedbus.data.halves import Mask, balanced, with_even_halves
 from fedbus.data.owner_groups import TINY_CLASS_SIZE, Counts, Owner, choose_owners, counts_of, owners_of, total_of
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.tables.origin import Origin
@@ -134,7 +134,8 @@ class Splitter:
         else:
             held = choose_owners(counts_of(groups.tolist(), labels), self.share, self.seed)
             is_held_out[[int(first) for first in held]] = True
-        training, held_out = _divided(order, is_held_out[groups].tolist())
+        is_held_out = _with_class_shares(is_held_out[groups], groups, labels, order, self.share)
+        training, held_out = _divided(order, is_held_out.tolist())
         if not (training and held_out):
             return None
         kept = {*with_even_halves(held_out, groups, labels)}
@@ -267,9 +268,7 @@ def _keep_small_classes_in_proportion(
 
     By chance alone, a fifth of 50 examples would be anything from 5 to 15.
     """
-    totals = Counter(labels)
-    limit = max(SMALL_CLASS_SHARE * max(totals.values()), _MANY_HELD_OUT * len(labels) / len(held_out))
-    small = {label for label, count in totals.items() if TINY_CLASS_SIZE < count < limit} - {None}
+    small = _small_classes(Counter(labels), len(held_out))
     if not small:
         return
     # All other classes together are the stratum None.
@@ -281,6 +280,39 @@ def _keep_small_classes_in_proportion(
     entering = _random_positions([strata[index] for index in training], wanted - held_counts, generator)
     for one, other in zip(leaving, entering, strict=True):
         held_out[one], training[other] = training[other], held_out[one]
+
+
+def _small_classes(totals: Counts, held_out: int) -> set[str | None]:
+    """Return the classes whose share of so many held-out examples is not left to chance."""
+    limit = max(SMALL_CLASS_SHARE * max(totals.values()), _MANY_HELD_OUT * totals.total() / held_out)
+    return {label for label, count in totals.items() if TINY_CLASS_SIZE < count < limit} - {None}
+
+
+def _with_class_shares(
+    is_held_out: Mask, groups: Groups, labels: Sequence[str | None], order: Sequence[int], share: float
+) -> Mask:
+    """Move whole groups between the parts, so that each small class comes as close to its share as they allow.
+
+    A group with several classes stays where it is, and no class leaves a part.
+    """
+    totals = Counter(labels)
+    size = max(round(share * len(labels)), 1)
+    wanted = _apportioned(Counter(labels[index] for index in order), size)
+    held_counts = Counter(compress(labels, is_held_out))
+    small = _small_classes(totals, size)
+    mixed = {first for first, label in zip(groups.tolist(), labels, strict=True) if label != labels[first]}
+    movable: defaultdict[str | None, list[int]] = defaultdict(list)
+    for index in order:
+        if labels[index] in small and groups[index] == index and index not in mixed:
+            movable[labels[index]].append(index)
+    sizes = sizes_of(groups)
+    is_held_out = is_held_out.copy()
+    for label, firsts in movable.items():
+        in_mixed = held_counts[label] - sizes[firsts] @ is_held_out[firsts]
+        chosen = balanced(sizes[firsts], is_held_out[firsts], wanted[label] - in_mixed)
+        if 0 < in_mixed + sizes[firsts] @ chosen < totals[label]:
+            is_held_out[firsts] = chosen
+    return is_held_out[groups]
 
 
 def _apportioned(totals: Counts, size: int) -> Counts:

@@ -8,6 +8,7 @@ import pytest
 import fedbus
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError
+from fedbus.data.example_groups import Related, groups_of
 from fedbus.data.owner_groups import counts_of, folds_of
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.splits import Splitter
@@ -211,10 +212,22 @@ def test_a_split_stays_random_if_its_classes_are_large_or_tiny(counts):
 
 
 @pytest.mark.parametrize("seed", range(5))
-@pytest.mark.parametrize(("counts", "expected"), [((30, 30, 30), [6, 6, 6]), ((152, 124, 68), [30, 25, 14])])
+@pytest.mark.parametrize(("counts", "expected"), [((40, 40, 40), [8, 8, 8]), ((152, 124, 68), [30, 25, 14])])
 def test_a_small_test_set_has_the_shares_of_all_classes(counts, expected, seed):
     _, held_out, _ = split([(None, label, count) for label, count in zip("abc", counts, strict=True)], seed=seed)
     assert [held_out.count((None, label)) for label in "abc"] == expected
+
+
+@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("copies", [(2, 2), (2,) * 12, (7, 7, 6, 5, 5, 4), (13, 12)])
+def test_copies_stay_on_one_side_and_skew_no_class(copies, seed):
+    """Three classes have 40 examples each, and the last one has groups of so many copies."""
+    labels = [label for label in "abc" for _ in range(40)]
+    keys = [group for group, size in enumerate(copies) for _ in range(size)]
+    groups = groups_of([*[None] * (120 - len(keys)), *keys])
+    training, held_out = Splitter(0.2, seed).indices([None] * 120, labels, None, lambda: Related(groups))
+    assert Counter(labels[index] for index in held_out) == {"a": 8, "b": 8, "c": 8}
+    assert {*groups[training]}.isdisjoint(groups[held_out])
 
 
 @pytest.mark.parametrize("seed", range(10))
