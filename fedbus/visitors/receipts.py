@@ -29,18 +29,16 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.receipts import Receipt
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import NAME_PATTERN
+from fedbus.visitors.pseudonyms import pseudonyms_of
 
 MAX_KEPT = 64
 """Final rounds in memory. All open pages ask for the same one when a round ends."""
 _ENDS = (ModelPublished, RoundFailed)
 _EVENTS = (RoundPlanned, TaskAssigned, UpdateSubmitted, UpdateRejected, RoundClosed, SealsChecked, *_ENDS)
 """The events that decide which updates count."""
-MAX_EARLIER_TOKENS = 8
-"""Most tokens that a page can name as those with which it has sent its updates."""
 
 
 class _Round(NamedTuple):
@@ -65,13 +63,10 @@ class ReceiptPath:
         started = await self._driver.documents.start_of(run) if NAME_PATTERN.fullmatch(run) else None
         if started is None or not started.config.population.takes_places:
             return PlainTextResponse("there is no such run with visitors [run_unknown]\n", 404)
-        client = request.query_params.get("client")
-        if not client:
+        pseudonyms = pseudonyms_of(request, self._driver)
+        if not pseudonyms:
             # An empty receipt would make the page send its answers again, and they would count twice.
             return PlainTextResponse("name the visitor with ?client=NAME [order]\n", 400)
-        # A visitor's pseudonym depends on the token, which the website may have replaced since the upload.
-        tokens = [request.scope[GRANT].name, *request.query_params.getlist("token_id")[:MAX_EARLIER_TOKENS]]
-        pseudonyms = {self._driver.signer.pseudonym(client, token) for token in tokens}
         counted = self._kept.get((run, number)) or await self._find(started, number)
         own = {update.user: update.update.sha256 for update in counted.updates if update.client in pseudonyms}
         return JSONResponse(Receipt(is_final=counted.is_final, counted=own).model_dump(mode="json"))

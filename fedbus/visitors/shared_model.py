@@ -10,12 +10,12 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted
-from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.agents.core.views.model_choice import CHOICE_EVENTS
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import NAME_PATTERN
+from fedbus.visitors.pseudonyms import pseudonyms_of
 
 
 class ModelPath:
@@ -23,26 +23,20 @@ class ModelPath:
 
     def __init__(self, driver: CoreDriver) -> None:
         self._driver = driver
-        self._finished: dict[str, SharedModel] = {}
+        self._finished: dict[str, ModelInUse] = {}
 
     async def get(self, request: Request) -> Response:
         """Serve one request."""
         run = request.path_params["run"]
         if not self._driver.core.is_caught_up:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
-        model = await self._model_of(run)
+        model = self._finished.get(run) or self._driver.runs.models.get(run) or await self._read(run)
         if model is None:
             return PlainTextResponse("there is no such run [run_unknown]\n", 404)
-        return JSONResponse(model.model_dump(mode="json"))
+        described = model.described(is_open=run not in self._finished, visitors=pseudonyms_of(request, self._driver))
+        return JSONResponse(described.model_dump(mode="json"))
 
-    async def _model_of(self, run: str) -> SharedModel | None:
-        if followed := self._driver.runs.models.get(run):
-            return followed.described(is_open=True)
-        if run in self._finished:
-            return self._finished[run]
-        return await self._read(run)
-
-    async def _read(self, run: str) -> SharedModel | None:
+    async def _read(self, run: str) -> ModelInUse | None:
         """Read the events of a run that is finished, or that this gateway has not seen yet. Return None if unknown."""
         bus = self._driver.bus
         if not NAME_PATTERN.fullmatch(run):
@@ -55,5 +49,5 @@ class ModelPath:
         async for stored in stored_events(bus, subjects):
             model.fold(stored.event.data)
             if isinstance(stored.event.data, RunFinished):
-                self._finished[run] = model.described(is_open=False)
-        return self._finished.get(run) or model.described(is_open=True)
+                self._finished[run] = model
+        return self._finished.get(run, model)

@@ -6,9 +6,12 @@ an earlier one. Once a run without visitors has ended, pages get its result.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunFinished, RunStarted, UpdateSubmitted
-from fedbus.agents.core.schemas.shared_model import Places, SharedModel
+from fedbus.agents.core.schemas.shared_model import Places, SharedModel, Standing
 from fedbus.agents.core.views.best import Contenders, contenders_with
+from fedbus.agents.core.views.dropped_rounds import dropped_rounds
 from fedbus.agents.core.views.model_choice import ModelChoice
 from fedbus.agents.core.views.result import result_model
 from fedbus.bus.schemas.payload import Payload
@@ -41,8 +44,8 @@ class ModelInUse:
                 self._unlearned = data.unlearned
         self._choice.fold(data)
 
-    def described(self, *, is_open: bool) -> SharedModel:
-        """Return the response for a page. ``is_open`` is false once the run has ended."""
+    def described(self, *, is_open: bool, visitors: Iterable[str] = ()) -> SharedModel:
+        """Return the response for a page with these pseudonyms. ``is_open`` is false once the run has ended."""
         config = self._started.config
         choice = self._choice
         number = choice.round if is_open else self._final_round()
@@ -59,6 +62,8 @@ class ModelInUse:
             answers=model.answers if config.population.shares_model else None,
             trusted=model.head.trusted if model.head else 0,
             unlearned=self._unlearned,
+            awaits_score=is_open and choice.held_back.get(choice.newest) == "unevaluated",
+            standings=tuple(Standing(pseudonym=name, dropped=dropped_rounds(choice, name)) for name in visitors),
         )
 
     def _final_round(self) -> int:

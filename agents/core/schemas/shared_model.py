@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import Field
 
 from fedbus.agents.core.schemas.class_sums import ClassIndices
-from fedbus.bus.schemas.values import Frozen, Ref, optional
+from fedbus.bus.schemas.values import Frozen, Name, Ref, optional
 
 
 class Places(Frozen):
@@ -15,6 +15,20 @@ class Places(Frozen):
     count: int = Field(ge=1, description="number of its places")
     taken: int = Field(ge=0, description="places that have an update")
     max_examples: int = Field(ge=1, description="most examples that a visitor trains for one update")
+
+
+class Rounds(Frozen):
+    """A range of rounds. It is empty if ``last`` is less than ``first``."""
+
+    first: int = Field(ge=0, description="number of its first round")
+    last: int = Field(ge=0, description="number of its last round")
+
+
+class Standing(Frozen):
+    """What the operator has dropped of one visitor's answers."""
+
+    pseudonym: Name = Field(description="the visitor's name in the run's events")
+    dropped: tuple[Rounds, ...] = Field(description="rounds whose answers of this visitor the newest model is without")
 
 
 class SharedModel(Frozen):
@@ -33,3 +47,7 @@ class SharedModel(Frozen):
     )
     trusted: int = Field(default=0, ge=0, description="only with class sums: the operator's examples in this model")
     unlearned: ClassIndices = optional((), "only once the run has ended: indices of the classes not to offer")
+    awaits_score: bool = optional(False, "true while a newer model waits for its score, before pages may get it")
+    standings: tuple[Standing, ...] = optional(
+        (), "only with `?client=NAME`: one for the request's token, and then one for each `token_id`"
+    )

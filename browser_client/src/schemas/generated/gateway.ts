@@ -86,6 +86,14 @@ export type SiteState = Checked<typeof SiteState>;
 export const Places = record({ round: integer(0), count: integer(1), taken: integer(0), max_examples: integer(1) });
 export type Places = Checked<typeof Places>;
 
+/** A range of rounds. */
+export const Rounds = record({ first: integer(0), last: integer(0) });
+export type Rounds = Checked<typeof Rounds>;
+
+/** What the operator has dropped of one visitor's answers. */
+export const Standing = record({ pseudonym: text(), dropped: list(Rounds) });
+export type Standing = Checked<typeof Standing>;
+
 /** The response to `GET /runs/{run}/model`: the model that pages use now. */
 export const SharedModel = record({
   artifacts: Ref,
@@ -96,6 +104,8 @@ export const SharedModel = record({
   answers: optional(integer(0)),
   trusted: withDefault(integer(0), 0),
   unlearned: withDefault(list(integer(0)), []),
+  awaits_score: withDefault(flag, false),
+  standings: withDefault(list(Standing), []),
 });
 export type SharedModel = Checked<typeof SharedModel>;
 
