@@ -82,6 +82,7 @@ from fedbus.statistics.fits.formula import MISSING
 from fedbus.tools.analysis.report.class_text import UNEVEN_RATIO
 from fedbus.tools.dashboard.data_folder import ID, Entry
 from fedbus.tools.dashboard.data_jobs import JobStatus
+from fedbus.tools.dashboard.form_advice import FIELD_CHOICES, FIELD_LABELS
 from fedbus.tools.dashboard.settings_form import Field
 from fedbus.tools.experiments.state_file import SweepState
 from fedbus.tools.lesson import messages as lesson
@@ -338,6 +339,8 @@ MODULES = {
         constants={
             "SMALL_MODEL": ("Name of the small model that the gateway builds for photos.", SMALL_MODEL),
             "NOT_WANTED": ("The reason for a column that the option `without` names.", NOT_WANTED),
+            "FIELD_LABELS": ("The label of each option that says how to read the files.", FIELD_LABELS),
+            "FIELD_CHOICES": ("The texts of the values of those that are menus.", FIELD_CHOICES),
         },
         reads=[Entry, JobStatus, DataSummary],
     ),

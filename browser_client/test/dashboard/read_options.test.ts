@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { usedColumns, withArguments, withColumn, withOption } from '../../src/dashboard/data/option_changes';
-import { fieldsFor, withAskedField } from '../../src/dashboard/data/option_fields';
+import { usedColumns, withArguments, withColumn, withOption, withTyped } from '../../src/dashboard/data/option_changes';
+import { fieldsFor, withAskedField, withNamedFields } from '../../src/dashboard/data/option_fields';
 import type { DataSummary } from '../../src/schemas/generated/uploads';
 
 const column = (name: string): { name: string; type: string; content: string } => ({
@@ -83,6 +83,7 @@ test('the arguments of a finding are added to the options', () => {
   const words = ['--gap-code', 'chol=-9', '--dates', 'day-first', '--without', '--odd'];
   const options = withArguments({ without: ['id'] }, words);
   expect(options).toEqual({ gap_code: ['chol=-9'], dates: 'day-first', without: ['id', '--odd'] });
+  expect(withArguments({}, ['--user-pattern', '(.+)_'])).toEqual({ speaker: '(.+)_' });
   expect(withArguments(options, words)).toEqual(options);
   expect(withArguments({ column: ['age', 'mrn'] }, ['--user', 'mrn'])).toEqual({ column: ['age'], user: 'mrn' });
 });
@@ -92,4 +93,20 @@ test('own classes void the chosen model and labeller, but editing their names do
   const chosen = { classes: 'a,b', labeller: 'openai' };
   expect(withOption(chosen, 'classes', 'a,c')).toEqual({ ...chosen, classes: 'a,c' });
   expect(withOption(chosen, 'classes', '')).toEqual({});
+});
+
+test('the form has each field that a note names, and keeps it while it has a value', () => {
+  const notes = ['the longest was read (“Sheet” reads another)', 'set “Test set” to “whole users”', 'use “Encoding”'];
+  const fields = new Map(withNamedFields(fieldsFor(summary), notes, { gap_code: ['-9'] }).map((f) => [f.name, f]));
+  expect(fields.size).toBe(fieldsFor(summary).length + 3);
+  expect(fields.get('sheet')).toMatchObject({ choices: [] });
+  expect(fields.get('split')!.choices).toContainEqual(['by-user', 'whole users']);
+  expect(fields.get('encoding')).toMatchObject({ more: false });
+  expect(fields.has('gap_code')).toBe(true);
+});
+
+test('a field for several values has commas between them', () => {
+  expect(withTyped({}, 'gap_code', '-9, pressure=0,')).toEqual({ gap_code: ['-9', 'pressure=0'] });
+  expect(withTyped({ without: ['a'] }, 'without', ' ,')).toEqual({});
+  expect(withTyped({}, 'sheet', 'a, b')).toEqual({ sheet: 'a, b' });
 });

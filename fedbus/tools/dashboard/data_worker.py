@@ -12,6 +12,7 @@ import shutil
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -38,7 +39,7 @@ from fedbus.tools.dashboard.data_jobs import (
     JobRequest,
     JobStatus,
 )
-from fedbus.tools.dashboard.form_advice import for_checkboxes
+from fedbus.tools.dashboard.form_advice import for_form
 from fedbus.tools.dashboard.photo_choices import (
     CLASSES_OPTION,
     MODEL_OPTION,
@@ -102,8 +103,7 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     notes = [without_folder(note, request) for note in prepared.notes]
     notes += [f"{name} in the archive is a link, which was left out" for name in left_out]
     summary = summarise(request.name, users, held_out, notes).model_copy(update={"photos": photos})
-    if summary.columns:
-        summary = _with_advice_for_form(summary)
+    summary = _with_advice_for_form(summary)
     # A table of texts or images has no schema of columns in its manifest, so the names come from the file.
     if users.manifest.table is None and source.is_file() and has_table(source):
         summary = summary.model_copy(update={"source_columns": _column_names(source, options)})
@@ -122,8 +122,9 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
 
 
 def _with_advice_for_form(summary: DataSummary) -> DataSummary:
-    findings = (finding.model_copy(update={"advice": for_checkboxes(finding.advice)}) for finding in summary.findings)
-    return summary.model_copy(update={"notes": tuple(map(for_checkboxes, summary.notes)), "findings": tuple(findings)})
+    reworded = partial(for_form, has_columns=bool(summary.columns))
+    findings = (finding.model_copy(update={"advice": reworded(finding.advice)}) for finding in summary.findings)
+    return summary.model_copy(update={"notes": tuple(map(reworded, summary.notes)), "findings": tuple(findings)})
 
 
 def _column_names(source: Path, options: SourceOptions) -> tuple[str, ...]:

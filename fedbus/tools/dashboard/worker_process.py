@@ -14,7 +14,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import collect_rarely
 from fedbus.data.errors import QuestionError
 from fedbus.tools.dashboard.data_jobs import SOURCE, JobProblem, JobRequest, JobStatus
-from fedbus.tools.dashboard.form_advice import for_unread_file
+from fedbus.tools.dashboard.form_advice import for_form
 
 
 def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> None:
@@ -40,8 +40,8 @@ def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> No
 def problem_of(error: FedbusError, request: JobRequest) -> JobProblem:
     """Return an error for the dashboard. A ``QuestionError`` also names an option, and the values that may solve it."""
     question = {"option": error.option, "choices": error.choices} if isinstance(error, QuestionError) else {}
-    message = without_folder(error.message, request)
-    hint = for_unread_file(without_folder(error.hint, request))
+    message = for_form(without_folder(error.message, request))
+    hint = for_form(without_folder(error.hint, request))
     return JobProblem.model_validate({"code": error.code, "message": message, "hint": hint, **question})
 
 

@@ -13,6 +13,9 @@ import type { Options } from './upload';
 /** The options that can be given several times. */
 const LIST_OPTIONS = ['without', 'gap_code', 'column'];
 
+/** Return the gateway's name for an option of the command line, given without its leading dashes. */
+export const optionOf = (flag: string): string => (flag === 'user-pattern' ? 'speaker' : flag.replaceAll('-', '_'));
+
 /** Return the options with a new value. An empty one leaves the choice to the gateway. */
 export function withOption(options: Options, name: string, value: string): Options {
   const { [name]: _, ...others } = options;
@@ -28,10 +31,17 @@ export function withOption(options: Options, name: string, value: string): Optio
   return value === '' ? others : { ...others, [name]: value };
 }
 
+/** Return the options with the value of a field. One of the `LIST_OPTIONS` has commas between its values. */
+export function withTyped(options: Options, name: string, value: string): Options {
+  if (!LIST_OPTIONS.includes(name)) return withOption(options, name, value);
+  const values = value.split(',').flatMap((item) => item.trim() || []);
+  return values.length === 0 ? withOption(options, name, '') : { ...options, [name]: values };
+}
+
 /** Return the options with further arguments of `fedbus data prepare`, as a warning about the data advises them. */
 export function withArguments(options: Options, [flag, ...rest]: readonly string[]): Options {
   if (flag === undefined) return options;
-  const name = flag.slice(2).replaceAll('-', '_');
+  const name = optionOf(flag.slice(2));
   const [value, ...later] = rest;
   return withArguments(withArgument(options, name, value!), later);
 }

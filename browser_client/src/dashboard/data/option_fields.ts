@@ -7,7 +7,8 @@
  * `columns` are the model's inputs, and `left_out` the unused ones. `quantity` is null unless the label is a number to
  * estimate.
  */
-import { type DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
+import { type DataSummary, FIELD_CHOICES, FIELD_LABELS, SMALL_MODEL } from '../../schemas/generated/uploads';
+import type { Options } from './upload';
 
 export interface OptionField {
   /** Name of the option in the gateway. */
@@ -28,18 +29,9 @@ export const asChoices = (names: readonly string[]): readonly (readonly [string,
   names.map((name) => [name, name]);
 const AUTOMATIC_CHOICE = ['', 'automatic'] as const;
 
-/** Levels of folders whose names can be the classes of images or texts. */
-const LEVELS = [
-  ['1', 'the outer folders'],
-  ['2', 'the folders in them'],
-  ['3', 'one level deeper'],
-  ['1+2', 'the outer folders with those in them'],
-] as const;
-
 /** Texts of values, by the name of their option. Other values are shown as they are. */
 const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
-  classes_from: Object.fromEntries(LEVELS),
-  split: { 'by-user': 'whole users', 'within-users': 'examples of every user' },
+  ...FIELD_CHOICES,
   model: {
     [SMALL_MODEL]: 'a small model',
     'timm/mobilenetv3_small_100.lamb_in1k': 'MobileNet, for few photos',
@@ -57,27 +49,34 @@ const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 };
 const OTHER_MODEL = 'another model …';
 
-/** Labels and help of the options. A question can be about any of them. */
-const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
-  label: ['Predicted column', 'The model learns to predict this column from the others.'],
-  predict: ['Predict as', 'One of several classes, or a number.'],
-  user: ['Column with users', 'The rows of one person or place train together, as on their own device.'],
-  split: ['Test set', 'A model does better for users that it has trained on than for new ones.'],
-  text: ['Column with texts', 'The model learns to classify these texts.'],
-  classes_from: ['Classes', 'The folders whose names are the classes.'],
-  classes: ['Your own classes', 'Names with commas, such as apple, leek, onion. A model finds them in the photos.'],
-  decimal: ['Decimal sign', 'The sign before the decimals of a number.'],
-  dates: ['Order of dates', 'Whether 05/01/2024 is in January or in May.'],
-  last_year: ['Latest year', 'The latest possible year of dates such as 15/03/40.'],
-  encoding: ['Encoding', 'How the file stores letters. Change this if accents are wrong.'],
-  read_as: ['Read as', 'A table with rows, or a text that the model learns to continue.'],
-  label_marks: ['Labels such as NA', 'A class like the others, or a missing label, whose row is skipped.'],
-  sheet: ['Sheet', 'The sheet of the spreadsheet.'],
-  model: [
-    'Model',
-    'A small one needs hundreds of photos, MobileNet about ten of each class. ViT-base knows 1,000 things.',
-  ],
-  labeller: ['Labels', 'Who says what each photo shows: the names of the folders, or another model.'],
+const LABELS: Readonly<Record<string, string>> = {
+  ...FIELD_LABELS,
+  classes: 'Your own classes',
+  model: 'Model',
+  labeller: 'Labels',
+};
+const HELP: Readonly<Record<string, string>> = {
+  label: 'The model learns to predict this column from the others.',
+  predict: 'One of several classes, or a number.',
+  user: 'The rows of one person or place train together, as on their own device.',
+  split: 'A model does better for users that it has trained on than for new ones.',
+  latest: 'A column with dates or times, or “row” for the order of the rows.',
+  text: 'The model learns to classify these texts.',
+  column: 'Names with commas.',
+  without: 'Names of columns or folders, or patterns of files, with commas.',
+  gap_code: 'With commas: -9 for all columns, or pressure=0 for one.',
+  classes_from: 'The folders whose names are the classes.',
+  classes: 'Names with commas, such as apple, leek, onion. A model finds them in the photos.',
+  decimal: 'The sign before the decimals of a number.',
+  dates: 'Whether 05/01/2024 is in January or in May.',
+  last_year: 'The latest possible year of dates such as 15/03/40.',
+  encoding: 'How the file stores letters. Change this if accents are wrong.',
+  read_as: 'A table with rows, or a text that the model learns to continue.',
+  label_marks: 'A class like the others, or a missing label, whose row is skipped.',
+  sheet: 'The sheet of the spreadsheet.',
+  speaker: 'A regular expression that finds the user in a line or a name: (.+)_ finds S10 in S10_3.',
+  model: 'A small one needs hundreds of photos, MobileNet about ten of each class. ViT-base knows 1,000 things.',
+  labeller: 'Who says what each photo shows: the names of the folders, or another model.',
 };
 
 /** Create the field of an option. Texts in `VALUES` take precedence over those in `choices`. */
@@ -86,11 +85,10 @@ const fieldFor = (
   choices: OptionField['choices'],
   rest: Partial<Pick<OptionField, 'found' | 'more'>> = {},
 ): OptionField => {
-  const [label, help] = TEXTS[name] ?? [name.replaceAll('_', ' '), ''];
   return {
     name,
-    label,
-    help,
+    label: LABELS[name] ?? name.replaceAll('_', ' '),
+    help: HELP[name] ?? '',
     choices: choices.map(([value, text]) => [value, VALUES[name]?.[value] ?? text]),
     found: '',
     ...(name === 'model' && { other: OTHER_MODEL }),
@@ -98,14 +96,17 @@ const fieldFor = (
   };
 };
 
+/** Create the menu of an option with fixed values. */
+const menuFor = (name: keyof typeof FIELD_CHOICES, rest: Pick<OptionField, 'more'> = {}): OptionField =>
+  fieldFor(name, [AUTOMATIC_CHOICE, ...Object.entries(FIELD_CHOICES[name])], rest);
+
 /** Return the options that fit these data, as far as they are known. */
 export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
   if (summary === null) return [];
   // The summary names a label column only if the examples are the rows of a table.
   const fields = summary.label === '' ? fieldsOfExamples(summary) : fieldsOfRows(summary);
-  const split = fieldFor('split', [AUTOMATIC_CHOICE, ...asChoices(['by-user', 'within-users'])]);
   // Whole users can be held out only if the data name the owner of each example.
-  return summary.owners > 0 ? [...fields, split] : fields;
+  return summary.owners > 0 ? [...fields, menuFor('split')] : fields;
 }
 
 function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
@@ -115,14 +116,7 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
   const allColumns = asChoices([...new Set(names)]);
   return [
     fieldFor('label', allColumns, { found: label }),
-    fieldFor(
-      'predict',
-      [
-        ['classes', 'classes'],
-        ['quantity', 'a number'],
-      ],
-      { found: quantity === null ? 'classes' : 'quantity' },
-    ),
+    fieldFor('predict', Object.entries(FIELD_CHOICES.predict), { found: quantity === null ? 'classes' : 'quantity' }),
     fieldFor('user', [['', 'none: simulate users'], ...allColumns.filter(([name]) => name !== label)], { found: user }),
     fieldFor(
       'decimal',
@@ -133,13 +127,7 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
       ],
       { more: true },
     ),
-    fieldFor(
-      'dates',
-      [AUTOMATIC_CHOICE, ['day-first', 'day first: 31/12/2024'], ['month-first', 'month first: 12/31/2024']],
-      {
-        more: true,
-      },
-    ),
+    menuFor('dates', { more: true }),
     fieldFor(
       'encoding',
       [AUTOMATIC_CHOICE, ...asChoices(['utf-8', 'cp1252', 'cp1250', 'cp1251', 'shift_jis', 'gb18030'])],
@@ -155,9 +143,8 @@ function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary):
   const columns = [AUTOMATIC_CHOICE, ...asChoices(names)];
   // Only texts or images from a table have source columns. For folders, the folder names give the classes instead.
   if (names.length > 0) return ['label', 'text', 'user'].map((name) => fieldFor(name, columns));
-  const levels = fieldFor('classes_from', [AUTOMATIC_CHOICE, ...LEVELS]);
-  if (kind === 'texts' || kind === 'windows')
-    return [levels, fieldFor('read_as', [AUTOMATIC_CHOICE, ['text', 'texts to continue']])];
+  const levels = menuFor('classes_from');
+  if (kind === 'texts' || kind === 'windows') return [levels, menuFor('read_as')];
   if (kind !== 'images') return [];
   // `photos` is set for photos that were uploaded in the dashboard. It lists the models and label sources on offer.
   if (photos === null) return [levels];
@@ -185,4 +172,19 @@ export function withAskedField(
   if (existing === undefined) return [...fields, field];
   if (choices.length === 0) return fields;
   return fields.map((other) => (other === existing ? field : other));
+}
+
+/** Return `fields` with those that one of the `texts` names in quotes, and those that already have a value. */
+export function withNamedFields(
+  fields: readonly OptionField[],
+  texts: readonly string[],
+  options: Options,
+): readonly OptionField[] {
+  const isNamed = (label: string): boolean => texts.some((text) => text.includes(`“${label}”`));
+  const added = Object.entries(FIELD_LABELS)
+    .filter(([name, label]) => isNamed(label) || options[name] !== undefined)
+    .filter(([name]) => !fields.some((field) => field.name === name))
+    .map(([name]) => (name in FIELD_CHOICES ? menuFor(name as keyof typeof FIELD_CHOICES) : fieldFor(name, [])));
+  // A field that a text names must not be folded away.
+  return [...fields.map((field) => (isNamed(field.label) ? { ...field, more: false } : field)), ...added];
 }

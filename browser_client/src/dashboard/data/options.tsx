@@ -7,8 +7,8 @@ import { useLayoutEffect, useState } from 'preact/hooks';
 import type { DataProblem, DataSummary } from '../../schemas/generated/uploads';
 import { Card, ExternalText } from '../parts/elements';
 import { Table } from '../parts/tables';
-import { usedColumns, withOption } from './option_changes';
-import { fieldsFor, type OptionField, withAskedField } from './option_fields';
+import { optionOf, usedColumns, withTyped } from './option_changes';
+import { fieldsFor, type OptionField, withAskedField, withNamedFields } from './option_fields';
 import type { Options } from './upload';
 
 /** The value of the menu entry that opens a text field, for a value that is not listed. No real choice has it. */
@@ -24,8 +24,11 @@ export function DataOptions(props: {
   const { summary, problem, options, onChange } = props;
   // A problem that names an option is a question. It spells the name with dashes, as the command line does.
   const question = problem !== null && problem.option !== '' ? problem : null;
-  const asked = question?.option.replaceAll('-', '_') ?? '';
-  const fields = withAskedField(fieldsFor(summary), asked, question?.choices ?? []);
+  const asked = optionOf(question?.option ?? '');
+  const usual = withAskedField(fieldsFor(summary), asked, question?.choices ?? []);
+  // The card "Columns" has checkboxes for the inputs.
+  const { without: _, column: __, ...besideColumns } = options;
+  const fields = withNamedFields(usual, adviceIn(summary, problem), summary?.columns.length ? besideColumns : options);
   if (fields.length === 0) return null;
   const option = (shown: OptionField): JSX.Element => (
     <Option
@@ -33,7 +36,7 @@ export function DataOptions(props: {
       field={shown}
       question={shown.name === asked ? question : null}
       value={String(options[shown.name] ?? shown.found)}
-      onChange={(value) => onChange(withOption(options, shown.name, value))}
+      onChange={(value) => onChange(withTyped(options, shown.name, value))}
     />
   );
   // Options that few people need are folded away, unless one of them is in question or has been set.
@@ -49,6 +52,13 @@ export function DataOptions(props: {
       )}
     </>
   );
+}
+
+/** Return the texts on the page that can name a field. A question is shown at its own field, without its hint. */
+function adviceIn(summary: DataSummary | null, problem: DataProblem | null): readonly string[] {
+  const ofSummary = summary === null ? [] : [...summary.notes, ...summary.findings.map(({ advice }) => advice)];
+  if (problem === null) return ofSummary;
+  return [...ofSummary, problem.message, problem.option === '' ? problem.hint : ''];
 }
 
 /** One option: a menu of its choices, or a text field if it has none. A `question` replaces its help text. */

@@ -7,6 +7,43 @@ import { type Checked, flag, integer, list, listOr, literal, named, optional, pa
 export const SMALL_MODEL = 'small';
 /** The reason for a column that the option `without` names. */
 export const NOT_WANTED = 'not wanted';
+/** The label of each option that says how to read the files. */
+export const FIELD_LABELS = {
+  label: 'Predicted column',
+  predict: 'Predict as',
+  user: 'Column with users',
+  split: 'Test set',
+  latest: 'Test on the latest by',
+  text: 'Column with texts',
+  column: 'Input columns',
+  without: 'Leave out',
+  gap_code: 'Codes for missing values',
+  classes_from: 'Classes',
+  decimal: 'Decimal sign',
+  dates: 'Order of dates',
+  last_year: 'Latest year',
+  encoding: 'Encoding',
+  read_as: 'Read as',
+  label_marks: 'Labels such as NA',
+  sheet: 'Sheet',
+  tokens: 'Tokens per example',
+  stride: 'Tokens between examples',
+  speaker: 'Pattern of users',
+};
+/** The texts of the values of those that are menus. */
+export const FIELD_CHOICES = {
+  split: { 'by-user': 'whole users', 'within-users': 'examples of every user' },
+  predict: { classes: 'classes', quantity: 'a number' },
+  classes_from: {
+  '1': 'the outer folders',
+  '2': 'the folders in them',
+  '3': 'one level deeper',
+  '1+2': 'the outer folders with those in them',
+},
+  dates: { 'day-first': 'day first: 31/12/2024', 'month-first': 'month first: 12/31/2024' },
+  read_as: { table: 'a table', text: 'texts to continue' },
+  label_marks: { class: 'a class', gap: 'missing' },
+};
 
 /** The files of one upload. Python calls it `Entry`. */
 export const UploadEntry = record({
