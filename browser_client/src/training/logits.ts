@@ -2,6 +2,8 @@
  * Reads a model's outputs as predicted classes. The outputs of a batch are one flat array, with a part for each
  * example.
  */
+import type { Manifest } from '../schemas/generated/manifest';
+import { estimateOf } from './levels';
 
 /** The number of float32 values in 64 MiB. */
 const MAX_BATCH_LOGITS = 2 ** 24;
@@ -38,6 +40,8 @@ export function argmax(outputs: Float32Array, count: number, classes: number): n
 export interface Guess {
   readonly index: number;
   readonly share: number;
+  /** Only in a regression: the exact estimate, to which this class is the nearest level. */
+  readonly value?: number;
 }
 
 /** Return the logarithm of each class's probability. */
@@ -51,4 +55,11 @@ export function logSoftmax(logits: Float32Array): number[] {
 export function bestGuesses(logits: Float32Array, top = 3): readonly Guess[] {
   const guesses = logSoftmax(logits).map((logarithm, index) => ({ index, share: Math.exp(logarithm) }));
   return guesses.sort((a, b) => b.share - a.share || a.index - b.index).slice(0, top);
+}
+
+/** Return the `top` classes of an example, or for a regression its estimate. */
+export function guessesOf({ model }: Manifest, logits: Float32Array, top?: number): readonly Guess[] {
+  if (!('values' in model) || model.quantity === null) return bestGuesses(logits, top);
+  const [nearestLevel] = bestGuesses(logits, 1);
+  return [{ ...nearestLevel!, value: estimateOf(logits, model.classes, model.quantity) }];
 }

@@ -16,7 +16,7 @@ import { EnginePool, type PoolOptions } from './engine_pool';
 import { Features } from './features';
 import { Interrupted, yieldToEvents } from './interruption';
 import type { Shard } from './kind';
-import { bestGuesses, logitsOf } from './logits';
+import { guessesOf, logitsOf } from './logits';
 import { parseManifest } from './manifest';
 import { forwardBatch } from './memory';
 import { type OwnExamples, withVerdicts } from './own_examples';
@@ -262,7 +262,7 @@ export class TaskRunner {
         }
         return all;
       });
-      this.emit({ type: 'guessed', id, guesses: logits.map((ofExample) => bestGuesses(ofExample, top)) });
+      this.emit({ type: 'guessed', id, guesses: logits.map((ofExample) => guessesOf(manifest, ofExample, top)) });
     } catch (error) {
       this.emit({ type: 'no.guess', reason: messageOf(error) });
     }

@@ -4,8 +4,11 @@ import { displayName } from '../../runs/details';
 import { sum } from '../../runs/statistics';
 import type { Guess } from '../../training/logits';
 import { useModel } from '../context';
+import { numberText } from '../fit/numbers';
 import { percent } from '../format';
 import type { OpenRun } from '../model';
+
+const ESTIMATE_DIGITS = 4;
 
 export interface Guesses {
   /** The most probable classes of each example, or null until the model has predicted them. */
@@ -50,13 +53,13 @@ export function useGuesses({ playback }: OpenRun, round: number, shard: Uint8Arr
 export function withoutClasses(guesses: readonly Guess[], unlearned: readonly number[]): readonly Guess[] {
   const removed = sum(guesses.filter(({ index }) => unlearned.includes(index)).map(({ share }) => share));
   const kept = guesses.filter(({ index }) => !unlearned.includes(index));
-  return kept.map(({ index, share }) => ({ index, share: share / (1 - removed) }));
+  return kept.map((guess) => ({ ...guess, share: guess.share / (1 - removed) }));
 }
 
 /** Format the guesses for one example: "cat 80%, dog 15%". */
-export function guessText(guesses: readonly Guess[] | null, classes: readonly string[], isRegression = false): string {
+export function guessText(guesses: readonly Guess[] | null, classes: readonly string[]): string {
   if (guesses === null) return 'predicting …';
-  // In a regression model, the classes are numeric values. Show the nearest one, which has no probability.
-  if (isRegression) return `estimate: ${classes[guesses[0]!.index]}`;
+  const estimate = guesses[0]?.value;
+  if (estimate !== undefined) return `estimate: ${numberText(estimate, ESTIMATE_DIGITS)}`;
   return guesses.map(({ index, share }) => `${displayName(classes[index]!)} ${percent(share)}`).join(', ');
 }

@@ -230,7 +230,7 @@ function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
                 onChoose={(chosen) => list.label(index, chosen)}
               />
             )}
-            <small>{guessText(shown, classes, levels !== undefined)}</small>
+            <small>{guessText(shown, classes)}</small>
             <button type="button" class="mini" aria-label={`Remove ${title}`} onClick={() => void list.remove(index)}>
               Remove
             </button>

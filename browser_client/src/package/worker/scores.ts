@@ -5,7 +5,7 @@
  * names. The output for a level is -((estimate - level) / deviation)², with the target's standard deviation.
  */
 import type { TargetScale } from '../../schemas/generated/manifest';
-import { nearest } from '../../training/levels';
+import { estimateOf, nearest } from '../../training/levels';
 import { bestGuesses, logSoftmax } from '../../training/logits';
 import type { Evaluation, Prediction } from '../api';
 
@@ -24,7 +24,7 @@ export class Scores {
   predictions(logits: Float32Array, top: number): Prediction[] {
     const { classes, targetScale } = this;
     const guesses = bestGuesses(this.#ofClasses(logits), targetScale === null ? top : 1);
-    const estimate = targetScale && { score: 1, value: this.#estimate(logits, targetScale) };
+    const estimate = targetScale && { score: 1, value: estimateOf(logits, this.classes, targetScale) };
     return guesses.map(({ index, share }) => ({ label: classes[index]!, score: share, ...estimate }));
   }
 
@@ -32,7 +32,7 @@ export class Scores {
   compare(logits: Float32Array, label: number): Evaluation {
     const { targetScale } = this;
     if (targetScale !== null) {
-      const error = (this.#estimate(logits, targetScale) - label) / targetScale.deviation;
+      const error = (estimateOf(logits, this.classes, targetScale) - label) / targetScale.deviation;
       // The accuracy is a placeholder, which `combine` replaces by R².
       return { loss: error ** 2, accuracy: 0 };
     }
@@ -79,18 +79,6 @@ export class Scores {
 
   #ofClasses(logits: Float32Array): Float32Array {
     return Float32Array.from(this.outputs, (index) => logits[index]!);
-  }
-
-  /** Recover the estimate from its distances to the lowest and the highest level. */
-  #estimate(outputs: Float32Array, { deviation }: TargetScale): number {
-    const low = Number(this.classes[0]);
-    const high = Number(this.classes.at(-1));
-    const fromLow = deviation * Math.sqrt(-outputs[0]!);
-    const fromHigh = deviation * Math.sqrt(-outputs.at(-1)!);
-    // `fromLow` leaves open on which side the estimate lies. Only below `low` is `fromHigh` the longest of the three
-    // distances.
-    const isBelowLow = fromHigh > Math.max(fromLow, high - low);
-    return isBelowLow ? low - fromLow : low + fromLow;
   }
 }
 
