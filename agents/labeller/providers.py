@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.errors import LabelModelError, LabelsFileError
+from fedbus.agents.core.labels.errors import LabellingError, LabelModelError, LabelsFileError, own_labeller_needed
 from fedbus.agents.core.labels.labels import RawLabel, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.labels.sources import Images, RecordedLabels, image_digest
-from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.cache import RawLabelCache, open_cache
 from fedbus.agents.labeller.known_models import traits_of
@@ -62,6 +62,18 @@ def check_provider(name: str, settings: LabellerSettings, *, model: str = "") ->
         settings.base_url()
     elif name == "recorded":
         read_recorded(settings.labels_file)
+
+
+def unusable_providers(settings: LabellerSettings) -> dict[str, str]:
+    """Return why the built-in labeller refuses every run of a provider until it restarts with other settings."""
+    reasons = {OWN_LABELLER: own_labeller_needed().with_hint}
+    # A file of labels may still be written or corrected.
+    for provider in ["openai"] if settings.labels_file else ["openai", "recorded"]:
+        try:
+            check_provider(provider, settings)
+        except LabellingError as error:
+            reasons[provider] = error.with_hint
+    return reasons
 
 
 def _check_model(source: str) -> None:

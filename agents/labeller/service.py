@@ -39,10 +39,11 @@ from fedbus.agents.labeller.providers import (
     model_labeller,
     recorded_provider,
     truth_provider,
+    unusable_providers,
 )
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.labeller.true_labels import WithTrueLabels
-from fedbus.agents.runtime.heartbeats import SEEN, in_heartbeats, is_delayed, report_delay, report_silence
+from fedbus.agents.runtime.heartbeats import SEEN, UNUSABLE, in_heartbeats, is_delayed, report_delay, report_silence
 from fedbus.agents.runtime.location import TRUTH_FILE, Location
 from fedbus.agents.runtime.metric_values import age_s
 from fedbus.agents.runtime.start_position import find_start_position
@@ -353,7 +354,10 @@ def _may_wait(started: RunStarted) -> bool:
 
 async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the labeller until ``stop`` is set."""
-    await Labeller(bus, LabellerSettings(), Location.here()).serve(bus, stop)
+    settings = LabellerSettings()
+    unusable = unusable_providers(settings)
+    with in_heartbeats(UNUSABLE, lambda: unusable):
+        await Labeller(bus, settings, Location.here()).serve(bus, stop)
 
 
 @contextlib.asynccontextmanager

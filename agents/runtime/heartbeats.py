@@ -31,6 +31,8 @@ A space and the run's name follow, except in heartbeats of older versions. The v
 """
 FAILING = "failing"
 """Start of the keys under which an agent reports why its work on a run fails. A space and the run's name follow."""
+UNUSABLE = "unusable"
+"""Start of the keys under which a labeller reports why it refuses a provider. A space and the provider follow."""
 CRASHED = "crashed"
 """Key of the error that ends a process, in its last heartbeat."""
 OWN = "own"
@@ -65,6 +67,8 @@ def heartbeat_values() -> dict[str, int | str]:
 
 def reasons_in(state: Mapping[str, int | float | str], kind: str) -> dict[str, str]:
     """Return the reasons in a heartbeat's ``state`` by run. ``kind`` is ``DELAY``, ``FAILING`` or ``DECLINED``.
+
+    With ``UNUSABLE``, they are by provider.
 
     The name of the run is empty for a labeller of an older version, which does not report it.
     """

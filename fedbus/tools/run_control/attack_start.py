@@ -55,6 +55,23 @@ async def prepare_attack(bus: EventBus, config: RunConfig, dataset: Ref) -> dict
     return {"dataset": dataset, "attackers": attackers}
 
 
+def check_attack(config: RunConfig, classes: int) -> None:
+    """Raise AttackError if the run's attack is impossible with its number of users, or with this many classes."""
+    if (spec := config.attack) is None:
+        return
+    select_hostile(spec, [user_name(index, config.users) for index in range(config.users)])
+    if spec.kind == "backdoor":
+        _check_target(spec, classes)
+
+
+def _check_target(spec: AttackSpec, classes: int) -> None:
+    if spec.target >= classes:
+        raise AttackError(
+            f"the backdoor has the target {spec.target}, and the data only {classes} classes",
+            hint=f"use target=0 to target={classes - 1}",
+        )
+
+
 async def without_backdoor(bus: EventBus, ref: Ref, dataset: RunDataset) -> Ref:
     """Return a reference to ``dataset``, which is stored as ``ref``, without the patches of an earlier run."""
     if dataset.backdoor is None:
@@ -67,11 +84,7 @@ async def _with_backdoor(
     bus: EventBus, config: RunConfig, spec: AttackSpec, dataset: RunDataset, attackers: Sequence[str]
 ) -> RunDataset:
     """Return the dataset with patched images as each attacker's ``shard``, and the original ones as ``clean``."""
-    if spec.target >= len(dataset.classes):
-        raise AttackError(
-            f"the backdoor has the target {spec.target}, and the data only {len(dataset.classes)} classes",
-            hint=f"use target=0 to target={len(dataset.classes) - 1}",
-        )
+    _check_target(spec, len(dataset.classes))
     users = {user.user: user for user in dataset.users}
     # An edge site keeps its users' images in a local folder, so they are not in the object store.
     at_edges = [name for name in attackers if users[name].examples.edge]

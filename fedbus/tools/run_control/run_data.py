@@ -73,13 +73,19 @@ class ReadSources(ReadData):
 
 
 def read_sources(
-    config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None = None, *, verify_model: bool = True
+    config: RunConfig,
+    sources: RunSources,
+    manifest: ArtifactManifest | None = None,
+    *,
+    verify_model: bool = True,
+    verify_data: bool = True,
 ) -> ReadSources:
     """Read data and model, and check that they match. This raises the same errors as ``start_run``.
 
     Args:
         manifest: the manifest of a model that another run trained. By default, the model in ``sources.artifacts``.
         verify_model: whether to check the digests of that folder's files.
+        verify_data: the same for the datasets.
     """
     if config.sites:
         raise DataMismatchError("a run at sites has no data on the server", hint="use `sources.like` or `sources.code`")
@@ -98,7 +104,7 @@ def read_sources(
     # The model must suit any secure aggregation, and its optimizer must suit methods such as FedProx or SCAFFOLD.
     check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
     check_methods(config, manifest)
-    data = read_data(config, sources, manifest, knows_classes=knows_classes)
+    data = read_data(config, sources, manifest, knows_classes=knows_classes, verify=verify_data)
     return ReadSources(manifest=manifest, **vars(data))
 
 
@@ -119,13 +125,19 @@ def check_model(config: RunConfig, sources: RunSources) -> None:
 
 
 def read_data(
-    config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None, *, knows_classes: bool
+    config: RunConfig,
+    sources: RunSources,
+    manifest: ArtifactManifest | None,
+    *,
+    knows_classes: bool,
+    verify: bool = True,
 ) -> ReadData:
     """Read and partition the data. Raise DataMismatchError if they do not suit the model or each other.
 
     Args:
         manifest: None if the model has no training artifacts, because it is solved from sums or defined by own code.
         knows_classes: whether the model may be evaluated on classes of which no user has an example.
+        verify: whether to check the digests of the datasets' files.
     """
     if config.users > MAX_USERS:
         raise DataMismatchError(
@@ -137,8 +149,8 @@ def read_data(
         # All users are at edge sites, so ``sources.users`` may be a default that does not suit the model. The held-out
         # dataset takes its place in the checks.
         sources = replace(sources, users=evaluated_on, held_out=evaluated_on)
-    users = load_dataset(sources.users)
-    held_out = _load_held_out(sources)
+    users = load_dataset(sources.users, verify=verify)
+    held_out = _load_held_out(sources, verify=verify)
     _check_alike(sources, users, held_out, manifest)
 
     at_edges = _users_at_edges(config.users, sources, manifest, users) if manifest else ()
@@ -188,7 +200,7 @@ def examples_of_users(dataset: Dataset, users: int, config: RunConfig, sources: 
     return including(owned, wanted)
 
 
-def _load_held_out(sources: RunSources) -> Dataset:
+def _load_held_out(sources: RunSources, *, verify: bool) -> Dataset:
     """Open the dataset for evaluation. If the run names none, it must be beside that of the users."""
     evaluated_on = sources.evaluated_on
     if sources.held_out is None and not evaluated_on.exists():
@@ -201,7 +213,7 @@ def _load_held_out(sources: RunSources) -> Dataset:
             f"{sources.users} has the test examples, so a run would be evaluated on what it is trained on",
             hint=f"train on {sources.users.parent / USERS}, or name another dataset with `sources.held_out`",
         )
-    return load_dataset(evaluated_on)
+    return load_dataset(evaluated_on, verify=verify)
 
 
 def _check_alike(sources: RunSources, users: Dataset, held_out: Dataset, manifest: ArtifactManifest | None) -> None:

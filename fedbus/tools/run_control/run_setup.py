@@ -87,8 +87,8 @@ async def publish_start(
         SettingsConflictError: the held-out examples cannot measure the run's criterion.
         UndefendedRunError: a public token names the run, and one visitor could ruin it.
     """
-    if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
-        await _check_measurable(bus, config, sources.dataset)
+    if needs_measuring(config):
+        await check_measurable(bus, config, sources.dataset)
     try:
         manifest = ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts))
     except ValidationError:
@@ -159,7 +159,12 @@ async def _with_true_classes(bus: EventBus, started: RunStarted) -> RunStarted:
     return started.model_copy(update={"true_classes": dataset.true_classes, "labeller_score": score})
 
 
-async def _check_measurable(bus: EventBus, config: RunConfig, dataset_ref: Ref) -> None:
+def needs_measuring(config: RunConfig) -> bool:
+    """Return whether a run has a criterion that not all test sets can measure."""
+    return config.has_stop_rule or config.best_by != DEFAULT_CRITERION
+
+
+async def check_measurable(bus: EventBus, config: RunConfig, dataset_ref: Ref) -> None:
     """Check that the run's data can measure the criterion that selects its best round or stops it."""
     dataset = RunDataset.model_validate_json(await bus.objects.get(dataset_ref))
     if dataset.held_out is None:

@@ -127,9 +127,9 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
     The users lose their states, such as personal models, unless the new run is a fork that continues the earlier one.
     Images that a simulated backdoor attack has marked are replaced by their originals.
     """
-    dataset_ref = await _find(bus, sources.dataset, "dataset")
-    artifacts = await _find(bus, sources.artifacts, "artifacts")
-    base_model = await _find(bus, sources.base_model, "base model")
+    dataset_ref = await find_object(bus, sources.dataset, "dataset")
+    artifacts = await find_object(bus, sources.artifacts, "artifacts")
+    base_model = await find_object(bus, sources.base_model, "base model")
     dataset = await _earlier_dataset(bus, config, dataset_ref)
     if config.population.keeps_examples:
         dataset = dataset.model_copy(update={"users": _real_users(config)})
@@ -150,7 +150,8 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
     return StoredSources(dataset_ref, artifacts, base_model, dataset.partition, sources.forked_from, dataset.findings)
 
 
-async def _find(bus: EventBus, name: str, role: str) -> Ref:
+async def find_object(bus: EventBus, name: str, role: str) -> Ref:
+    """Return the reference to an object that a run reuses, or raise ObjectMissingError."""
     ref = await bus.objects.info(name)
     if ref is None:
         raise ObjectMissingError(f"this bus has no {role} {name}", hint="replace [objects] by files under [sources]")

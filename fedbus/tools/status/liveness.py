@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.events import Heartbeat
-from fedbus.agents.runtime.heartbeats import CLIENTS, CRASHED
+from fedbus.agents.runtime.heartbeats import CLIENTS, CRASHED, UNUSABLE, reasons_in
 from fedbus.agents.runtime.process import HEARTBEAT_S
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
@@ -60,6 +60,11 @@ class Liveness:
     def present(self, role: str | None = None) -> list[Heartbeat]:
         """Return the newest heartbeat of each running process, of all roles or of one."""
         return [beat for beat, _ in self._processes.values() if role in (None, beat.role)]
+
+    def why_unusable(self, provider: str) -> str:
+        """Return why all running labellers refuse this provider. The text is empty if one may accept it."""
+        reasons = [reasons_in(beat.state, UNUSABLE).get(provider, "") for beat in self.present("labeller")]
+        return reasons[0] if reasons and all(reasons) else ""
 
     def clients(self) -> int | None:
         """Return how many clients are connected to the gateways, or None if one of them does not say."""

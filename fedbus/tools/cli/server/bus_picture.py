@@ -10,7 +10,7 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 
 from fedbus.agents.core.views.metric import list_heading
 from fedbus.agents.core.views.wording import DEFAULT_WORDING
-from fedbus.agents.runtime.heartbeats import DELAY
+from fedbus.agents.runtime.heartbeats import DELAY, UNUSABLE
 from fedbus.data.wording import number_of
 from fedbus.tools.cli.server.bus_view import BusView, role_order
 from fedbus.tools.cli.shared.console import one_line
@@ -127,9 +127,9 @@ def _note_if_empty(rows: Sequence[object], note: str) -> Sequence[tuple[str, str
 
 
 def _state(state: Mapping[str, int | float | str]) -> str:
-    """Format the non-zero values of a heartbeat, except reasons for delayed labelling, which the head shows."""
-    # The name of such a reason has ``DELAY`` as its first word.
-    names = [name for name in state if name.partition(" ")[0] != DELAY]
+    """Format the non-zero values of a heartbeat, except a labeller's sentences. The head shows its delays."""
+    # The name of such a reason begins with its kind.
+    names = [name for name in state if name.partition(" ")[0] not in (DELAY, UNUSABLE)]
     return ", ".join(f"{name} {state[name]}" for name in names if state[name])
 
 
