@@ -22,6 +22,7 @@ from fedbus.agents.core.client_protocol.messages import (
     WholeUpdate,
 )
 from fedbus.agents.core.client_protocol.presence import SILENT_HEARTBEATS
+from fedbus.agents.core.client_protocol.rights import Kind
 from fedbus.agents.core.client_protocol.run_lines import RunLine
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.task import MAX_JOINED
@@ -140,6 +141,7 @@ MODULES = {
             "PROTOCOL_VERSION": ("Version of the protocol between gateway and clients.", PROTOCOL_VERSION),
             "NAME": ("The name of a run, user or client.", re.compile(get_args(Name)[1].pattern)),
             "ROLES": ("Roles of tokens. Each includes the ones before it.", get_args(Role)),
+            "KINDS": ("The kinds of things to which a token can have a right.", get_args(Kind)),
             "ERROR_CODES": ("Codes of the message `error`.", tuple(ERRORS)),
             "REPLACED": ("WebSocket close code: a newer connection uses the same client name.", REPLACED.code),
             "SILENT_HEARTBEATS": ("Heartbeat intervals without a message that end a connection.", SILENT_HEARTBEATS),
@@ -393,7 +395,7 @@ ONLY = {
     "TextClassifierSpec": "tokens vocabulary padding classes",
     "TextSpec": "tokens classes",
     "TrainingSpec": "personal ditto encoding epochs augmentations select",
-    "UploadEntry": "id name size options",
+    "UploadEntry": "id name files size runs options",
     "VectorSpec": "values classes quantity",
 }
 """The fields that the page reads, of classes from which it needs few."""

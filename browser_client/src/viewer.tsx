@@ -7,6 +7,7 @@ import { SiteReport } from './dashboard/fit/site_report';
 import { Model, type ReportParts } from './dashboard/model';
 import { hrefOf, parseRoute, runsOf } from './dashboard/route';
 import { hasSweep, ServedSweep } from './dashboard/served_sweep';
+import { ignoreSecondClicks } from './double_clicks';
 import { readRecording } from './runs/recording_file';
 import { fromBase64 } from './schemas/bytes';
 import { parseJson } from './schemas/checks';
@@ -66,4 +67,5 @@ async function showEmbeddedRuns(): Promise<void> {
   model.begin();
 }
 
+ignoreSecondClicks(document);
 void showEmbeddedRuns();

@@ -22,6 +22,7 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.run_control.run_commands import cancel_run
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
 from tests.browser.conftest import WAIT_MS
@@ -96,13 +97,73 @@ async def test_a_run_is_started_configured_and_cancelled_in_the_dashboard(
         await next_round.get_by_role("button").click()
         await expect(page.locator("#answer")).to_contain_text("Round 2 is requested")
         await expect(page.locator("#settled")).to_have_text("Round 2 will start with a quorum of 50%.")
-        await page.locator("#end-run").get_by_label("Reason").fill("enough seen")
+        reason = page.locator("#end-run").get_by_label("Reason")
+        question = page.get_by_role("dialog", name="End run steered?")
+        await reason.press("Enter")
+        await expect(question).to_be_visible()
+        await page.keyboard.press("Enter")
+        await expect(question).to_have_count(0)
+        await reason.fill("enough seen")
         await page.locator("#end-run").get_by_role("button").click()
+        await question.get_by_role("button", name="End the run").click()
         await expect(page.locator("#ended")).to_contain_text("enough seen")
         events = await system.events_until("steered", RunFinished)
         assert isinstance(events[0], RunStarted)
         assert events[0].config.users == 2
-        await page.close()
+        await check_deletion(page, "steered")
+
+
+async def check_deletion(page: Page, run: str) -> None:
+    """Delete the run that a page shows. The first response is lost, and two other tabs have the run open."""
+    other, replaying = [await page.context.new_page() for _ in range(2)]
+    for tab in (other, replaying):
+        await tab.goto(page.url)
+    await expect(other.locator("#run-status")).to_be_visible()
+    await replaying.locator("#replay").click()
+    await replaying.get_by_label("Previous event").dblclick()
+
+    async def lose_response(route: Route) -> None:
+        await route.fetch()
+        await route.abort()
+
+    await page.route("**/delete", lose_response, times=1)
+    await page.locator("#delete-run").click()
+    await page.get_by_role("button", name="Delete it for good").click()
+    await expect(page.get_by_role("alert")).to_contain_text("may be unfinished")
+    await page.get_by_role("button", name="Try again").click()
+    await expect(page.get_by_role("status")).to_have_text(f"{run} is deleted.")
+    for tab in (other, replaying):
+        await expect(tab.locator("main")).to_contain_text("no run with this name")
+
+
+async def test_each_token_is_offered_only_what_it_may_do_and_keeps_a_higher_login(
+    system: System, context: BrowserContext
+) -> None:
+    await system.start("offered", users=1, go=False)
+    await cancel_run(system.bus, "offered")
+    actions = re.compile("^(Take part|Try a photo|Delete|Start again)$")
+    offers = [
+        (new_token("watch"), []),
+        (new_token("admin"), ["Take part", "Delete", "Try a photo", "Start again"]),
+        (new_token("watch", run="offered"), []),
+        (new_token("train", run="offered"), ["Take part", "Try a photo"]),
+        (new_token("train", only="training"), ["Take part"]),
+    ]
+    for (_, record), _ in offers:
+        await system.bus.tokens.put(record)
+    async with system.gateway() as url:
+        for (token, record), offered in offers:
+            page = await context.new_page()
+            await page.goto(f"{url}/#/runs/offered?token={token}")
+            await expect(page.locator(".top .chip")).to_have_text("connected")
+            await expect(page.locator("#run-status, #start")).to_be_visible()
+            await expect(page.locator("nav a, main a, main button").filter(has_text=actions)).to_have_text(offered)
+            await expect(page.locator("#other-login")).to_have_count(int(bool(record.run or record.only)))
+        await page.get_by_role("button", name="Use my login").click()
+        await expect(page.locator("#delete-run")).to_be_visible()
+        new_tab = await context.new_page()
+        await new_tab.goto(url)
+        await expect(new_tab.get_by_role("link", name="New run")).to_be_visible()
 
 
 @pytest.mark.large
@@ -168,7 +229,7 @@ async def test_missing_permissions_are_reported_accessibly(system: System, chrom
     async with system.gateway() as url:
         for used, message in ((token, "but not training"), ("guessed", "Open the address that fedbus dashboard")):
             await page.goto(f"{url}/?as={used[:5]}#/train?token={used}")
-            await expect(page.locator(".banner")).to_contain_text(message)
+            await expect(page.locator("main")).to_contain_text(message)
             await page.add_script_tag(path=AXE)
             assert await problems_of(page) == []
     await page.close()
@@ -236,6 +297,9 @@ async def test_a_users_own_images_are_trained_on_and_never_leave_the_browser(
         await expect(cards.first).to_be_in_viewport(ratio=1)
         await page.get_by_label("Add photos of bag", exact=True).set_input_files(files[0])  # type: ignore[arg-type]
         await expect(page.get_by_role("list", name="Your images of bag")).to_contain_text("%")
+        await page.get_by_role("button", name="Remove").first.click()
+        await page.get_by_role("dialog").get_by_role("button", name="Cancel").click()
+        await expect(page.locator("#own .example")).to_have_count(4)
         assert await low_controls(page) == []
         await expect(page.locator("#train-own")).to_be_in_viewport(ratio=1)
         await page.locator("#train-own").click()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from playwright.async_api import Browser, Page, expect
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.tools.run_control.run_commands import cancel_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.test_dashboard import AXE, problems_of
@@ -105,9 +107,24 @@ async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) 
         await page.evaluate("location.hash = '#/new/try'")
         choice = page.locator("#what-from option", has_text="patients.csv")
         await chosen.select_option(await choice.get_attribute("value"))
-        await page.get_by_role("button", name="Delete these files").click()
+        await page.get_by_role("button", name="Delete these files").dblclick()
+        question = page.get_by_role("dialog")
+        await expect(question).to_contain_text("its own copy of the examples until you delete it: patients")
+        await question.get_by_role("button", name="Cancel").click()
+        await cancel_run(system.bus, "patients")
+        await page.evaluate("location.hash = '#/runs/patients'")
+        await page.locator("#delete-run").click()
+        await expect(question).to_contain_text(re.compile(r"patients\.csv \(.*\) are deleted too"))
+        await question.get_by_role("button", name="Delete it for good").click()
+        await expect(page.get_by_role("status")).to_have_text("patients is deleted, with the files patients.csv.")
+        assert not any("patients" in path.name for path in (system.folder / "data").rglob("*"))
+        await page.evaluate("location.hash = '#/new/try'")
         await expect(page.locator(".drop-area")).to_be_visible()
-        await expect(choice).to_have_count(0)
+        await page.evaluate(DROP, ["mistake.csv", patients()])
+        await page.get_by_role("button", name="Delete these files").click()
+        await question.get_by_role("button", name="Delete the files").click()
+        await expect(page.locator(".drop-area")).to_be_visible()
+        await expect(page.locator("#what-from option", has_text=".csv")).to_have_count(0)
     await page.close()
 
 

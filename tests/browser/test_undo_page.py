@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, Page, expect
+from playwright.async_api import Browser, Locator, Page, expect
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.bus.schemas.tokens import new_token
@@ -35,6 +35,11 @@ async def use_model(page: Page, number: int) -> None:
     await row.get_by_role("button", name="Use this model").click()
 
 
+async def take_out(row: Locator) -> None:
+    await row.get_by_role("button", name="Take out").dblclick()
+    await row.page.get_by_role("dialog").get_by_role("button", name="Take them out").click()
+
+
 async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: Browser, shop: Shop) -> None:
     await shop.start(2)
     page = await chromium.new_page(viewport={"width": 390, "height": 800})
@@ -55,7 +60,7 @@ async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: 
 
     lie = await shop.site.event(UpdateSubmitted, count=4)
     liar = page.locator("#visitor-list tr", has_text=lie.client)
-    await liar.get_by_role("button", name="Take out").click()
+    await take_out(liar)
     await expect(liar).to_contain_text("taken out")
     await expect(pages).to_contain_text("It rests on 6 labels.")
     await expect(pages.get_by_role("button", name="Go back")).to_have_text("Go back to round 1")
@@ -65,7 +70,7 @@ async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: 
     assert await problems_of(page) == []
     await question.get_by_role("button", name="Cancel").click()
 
-    await first_round.get_by_role("button", name="Take out").click()
+    await take_out(first_round)
     await expect(pages).to_contain_text("It rests on 2 labels.")
     await expect(page.locator(".banner[data-kind=done]")).to_have_count(1)
     # All earlier models have the answers of round 1.
@@ -74,12 +79,14 @@ async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: 
     await question.get_by_role("button", name="Use it anyway").click()
     await expect(pages).to_contain_text("It rests on 6 labels.")
     await pages.get_by_role("button", name="Go back to round 1").click()
+    await expect(question).to_contain_text("drops the open round")
+    await question.get_by_role("button", name="Use it", exact=True).click()
     await expect(first_round).to_contain_text("on pages")
     await shop.site.model_when(lambda model: model.round == 1)
 
     await shop.answer("dan")
     in_open_round = await shop.site.event(UpdateSubmitted, count=6)
     newcomer = page.locator("#visitor-list tr", has_text=in_open_round.client)
-    await newcomer.get_by_role("button", name="Take out").click()
+    await take_out(newcomer)
     await expect(newcomer).to_contain_text("taken out")
     await page.close()

@@ -132,6 +132,11 @@ def allows(grant: Grant, kind: Kind) -> bool:
     return grant.bearer in RIGHTS[kind] or grant.name == OPEN
 
 
+def kinds_of(grant: Grant) -> list[Kind]:
+    """Return all kinds that a token ``allows``. Pages decide from them what they offer."""
+    return [kind for kind in RIGHTS if allows(grant, kind)]
+
+
 def require(grant: Grant, kind: Kind) -> None:
     """Raise AccessRefusedError unless the token ``allows`` this kind of thing."""
     if allows(grant, kind):

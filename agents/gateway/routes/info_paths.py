@@ -8,6 +8,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from fedbus.agents.core.client_protocol.grants import Grant
+from fedbus.agents.core.client_protocol.rights import kinds_of
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
 
@@ -23,6 +24,7 @@ class InfoPaths:
         grant: Grant = request.scope[GRANT]
         about = {
             "role": grant.role,
+            "rights": kinds_of(grant),
             "steers": self._driver.settings.may_manage_runs(self._driver.bus.connection.settings),
             "version": version("fedbus"),
         }

@@ -1,6 +1,7 @@
 /** The frame around every view of the dashboard. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { returnToLogin } from '../tab/login';
 import { ModelContext, useModel } from './context';
 import { asSentence, percent } from './format';
 import type { GatewayLink } from './gateway_state';
@@ -30,12 +31,13 @@ export function App({ model }: { model: Model }): JSX.Element {
           {model.sweep !== null && <NavLink to={{ view: 'sweep' }}>Sweep</NavLink>}
           {!model.isOnlyTraining && <NavLink to={{ view: 'runs' }}>Runs</NavLink>}
           {mayCompare && <NavLink to={{ view: 'compare', runs: run === null ? [] : [run] }}>Compare</NavLink>}
-          {model.tab !== null && !model.isViewer && <NavLink to={{ view: 'train' }}>Take part</NavLink>}
+          {model.tab !== null && !model.mayNot('tasks') && <NavLink to={{ view: 'train' }}>Take part</NavLink>}
         </nav>
         {model.sweep === null && <StatusChip />}
       </header>
       <main id="main" tabIndex={-1}>
         <ConnectionBanner />
+        {model.hasHigherLogin && <OtherLogin />}
         <FaultBanners />
         <DropZone />
         <View route={model.route} />
@@ -120,6 +122,15 @@ function ConnectionBanner(): JSX.Element | null {
     </Banner>
   );
 }
+
+const OtherLogin = (): JSX.Element => (
+  <p class="banner" id="other-login">
+    This tab uses a link that allows less than your login.{' '}
+    <button type="button" class="mini" onClick={returnToLogin}>
+      Use my login
+    </button>
+  </p>
+);
 
 /** Return whether the page is that of an open run, whose status names faults and remedies itself. */
 function showsRunStatus(model: Model): boolean {

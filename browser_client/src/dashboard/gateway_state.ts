@@ -1,16 +1,36 @@
 /** Keeps what the dashboard knows about its gateway, and refreshes it by polling. */
-import { type ClientLine, type GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
+import {
+  type ClientLine,
+  commandResult,
+  type GatewayApi,
+  GatewayError,
+  type Me,
+  openRuns,
+  REFUSAL_CODES,
+} from '../gateway/api';
 import { listedContents } from '../runs/contents';
-import { ROLES } from '../schemas/generated/constants';
+import type { KINDS } from '../schemas/generated/constants';
 import { type Obstacle, type RunLine, ServerStatus, type SiteState } from '../schemas/generated/gateway';
+import { offerLogin } from '../tab/login';
 import { isFault, NO_GATEWAY } from './obstacles';
 
 const POLL_MS = 3_000;
+/** Milliseconds until a deletion fails. The broker overwrites each message on its disk. */
+const DELETION_MS = 3_600_000;
+
+/** A kind of thing that a token may get. docs/operate/tokens.md lists the paths of each. */
+export type Kind = (typeof KINDS)[number];
 
 /** State of the connection to the gateway. `none` means that there is no gateway: the dashboard shows files only. */
 export type GatewayLink =
   | { readonly state: 'connecting' | 'open' | 'none' }
   | { readonly state: 'refused' | 'lost'; readonly code: string; readonly problem: string };
+
+/** The deletion of a run that this tab has requested. `uploads` are the ids of those that should go with it. */
+export type Deletion =
+  | { readonly state: 'deleting' }
+  | { readonly state: 'deleted'; readonly said: string }
+  | { readonly state: 'failed'; readonly problem: string; readonly uploads: readonly string[] };
 
 /** The lists that a poll should refresh. The others keep their last content. */
 export interface WantedLists extends Readonly<Record<'runs' | 'clients' | 'sites', boolean>> {
@@ -22,12 +42,15 @@ export class GatewayState {
   link: GatewayLink;
   /** This tab's token: its `role`, and the `run` to which it is limited, if any. Null until the first poll. */
   me: Me | null = null;
+  /** True if the browser keeps a higher token than this tab's for new tabs. Null until that is known. */
+  hasHigherLogin: boolean | null = null;
   /** Null until the gateway has sent the list. */
   runList: readonly RunLine[] | null = null;
   /** The connected clients. Only administrators get them. */
   clients: readonly ClientLine[] | null = null;
   /** The invited sites. Empty while their states are unknown. */
   sites: readonly SiteState[] = [];
+  readonly deletions = new Map<string, Deletion>();
   /** True if a run may be missing in `runList`. The next poll then requests that list even if it is not wanted. */
   protected isRunListOld = true;
   /** When the next poll is due, by `performance.now()`. Infinity stops the polling. */
@@ -53,7 +76,7 @@ export class GatewayState {
    */
   get visitedRun(): string | null {
     const candidates = this.me?.run ? [this.me.run] : openRuns(this.runList ?? []);
-    if (candidates.length !== 1 || !this.hasRole('train')) return null;
+    if (candidates.length !== 1 || !this.may('tasks')) return null;
     const line = this.runList?.find(({ run }) => run === candidates[0]);
     return line && listedContents(line).places ? line.run : null;
   }
@@ -73,9 +96,19 @@ export class GatewayState {
     return [...byProblem.values()];
   }
 
-  /** Return true if the token has this role or a higher one. */
-  hasRole(role: Me['role']): boolean {
-    return this.me !== null && ROLES.indexOf(this.me.role) >= ROLES.indexOf(role);
+  /** Return whether the gateway has said that the token gets this kind of thing. Pages offer nothing else. */
+  may(kind: Kind): boolean {
+    return this.me?.rights.includes(kind) ?? false;
+  }
+
+  /** Return whether the gateway has said that the token does not get this kind of thing. */
+  mayNot(kind: Kind): boolean {
+    return this.me !== null && !this.may(kind);
+  }
+
+  /** True if this tab can start, end and delete runs, and create tokens. The gateway needs a login for that. */
+  get mayManage(): boolean {
+    return this.may('administration') && this.me!.steers;
   }
 
   /** True with an invitation for phones, which shows nothing but the pages for training. */
@@ -86,6 +119,20 @@ export class GatewayState {
   /** True with a token for the pooled results of one run at sites. */
   get isViewer(): boolean {
     return this.me?.only === 'pooled results';
+  }
+
+  /** Delete a run and these uploads, and keep the state of that in `deletions`. */
+  async deleteRun(run: string, uploads: readonly string[]): Promise<void> {
+    this.deletions.set(run, { state: 'deleting' });
+    try {
+      const { said } = await this.api!.post(`runs/${run}/delete`, { uploads }, commandResult, DELETION_MS);
+      this.deletions.set(run, { state: 'deleted', said });
+    } catch (error) {
+      if (!(error instanceof GatewayError)) throw error;
+      this.deletions.set(run, { state: 'failed', problem: error.message, uploads });
+    }
+    this.isRunListOld = true;
+    this.pollSoon();
   }
 
   protected get isPollDue(): boolean {
@@ -107,14 +154,15 @@ export class GatewayState {
     try {
       this.me = await api.me();
       this.link = { state: 'open' };
+      this.hasHigherLogin ??= await offerLogin(api, this.me, localStorage);
       if (this.isRunListOld || wanted().runs) {
         this.runList = await api.runs();
         this.isRunListOld = false;
       }
-      if (wanted().clients) this.clients = this.hasRole('admin') ? await api.clients() : null;
+      if (wanted().clients) this.clients = this.may('administration') ? await api.clients() : null;
       // Pages also work without this list, so a failure is ignored, such as that of a proxy which does not forward it.
-      if (wanted().sites && this.hasRole('admin')) this.sites = await api.sites().catch(() => []);
-      if (this.me.run === null && !this.isOnlyTraining) await this.#pollStatus(api, wanted().diagnosed);
+      if (wanted().sites && this.may('administration')) this.sites = await api.sites().catch(() => []);
+      if (this.may('monitoring')) await this.#pollStatus(api, wanted().diagnosed);
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
       this.sites = [];

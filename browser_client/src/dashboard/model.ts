@@ -76,6 +76,9 @@ export interface OpenRun extends ReportParts {
 export const isMissing = ({ playback, feed }: OpenRun): boolean =>
   playback.entries.length === 0 && (feed === null || feed.isUnknown);
 
+/** Return true for a run of the gateway whose present state no feed reports, as after its end or in a replay. */
+const isUnfollowed = ({ playback, feed }: OpenRun): boolean => feed !== null && !(feed.isOpen && playback.isLive);
+
 /** This tab as a training client. Its code is loaded on first use. */
 export interface LazyTab {
   /** The client that connects and trains. It is null until `load` has finished. */
@@ -162,16 +165,21 @@ export class Model extends GatewayState {
     if (this.route.view === 'compare') {
       for (const { playback } of this.opened.values()) playback.seek(null);
     }
-    for (const name of runsToForget(this.opened, runsOf(this.route))) {
-      this.opened.get(name)!.feed!.close();
-      this.opened.delete(name);
-    }
+    for (const name of runsToForget(this.opened, runsOf(this.route))) this.#forget(name);
+    // The run of a failed deletion may still exist, and can then be opened again.
+    for (const [run, { state }] of this.deletions)
+      if (state === 'failed' && this.#lists(run)) this.deletions.delete(run);
     // The new view may need other lists. This makes a poll due, which `tick` then sends.
     this.pollSoon();
     this.#process();
     this.tick();
     this.drawNow();
     moveFocus(before, this.route.view);
+  }
+
+  #forget(name: string): void {
+    this.opened.get(name)!.feed!.close();
+    this.opened.delete(name);
   }
 
   go(route: Route): void {
@@ -259,18 +267,32 @@ export class Model extends GatewayState {
     if (!this.#isVisible) return;
     this.#updateFeeds();
     this.changed();
-    if (this.isPollDue) void this.poll(() => this.#wantedLists()).then(this.changed);
+    if (this.isPollDue) void this.#refresh();
+  }
+
+  /** Poll the gateway, and forget the runs that it has deleted. */
+  async #refresh(): Promise<void> {
+    const listBefore = this.runList;
+    await this.poll(() => this.#wantedLists());
+    // An earlier list lacks the runs that have started since.
+    if (this.runList !== listBefore) {
+      for (const [name, run] of this.opened) {
+        const hasEvents = run.playback.entries.length > 0;
+        if (hasEvents && isUnfollowed(run) && !this.#lists(name)) this.#forget(name);
+      }
+    }
+    this.changed();
   }
 
   /** Return which of the gateway's lists the current view shows. */
   #wantedLists(): WantedLists {
     const { view } = this.route;
     const shown = this.opened.get(runOf(this.route) ?? '');
-    // A missing run may start later and then appears in the list.
-    const isAwaited = shown !== undefined && isMissing(shown);
+    // Only the list tells when a missing run starts, or when a finished one is deleted.
+    const needsList = shown !== undefined && isUnfollowed(shown);
     const hasSites = shown !== undefined && shown.playback.view.real_users.size > 0;
     return {
-      runs: isAwaited || !SINGLE_RUN_VIEWS.includes(view),
+      runs: needsList || !SINGLE_RUN_VIEWS.includes(view),
       clients: view === 'run' || view === 'runs',
       sites: view === 'runs' || view === 'new' || hasSites,
       diagnosed: shown?.feed ? shown.playback.run : null,

@@ -1,5 +1,6 @@
 /** Start the dashboard with a gateway. The training code is loaded when the tab first needs it. */
 import { type FunctionComponent, render } from 'preact';
+import { ignoreSecondClicks } from '../double_clicks';
 import { GatewayApi } from '../gateway/api';
 import { CHUNK_MS, within } from '../objects/stalls';
 import { pageDemands } from '../tab/demands';
@@ -61,6 +62,7 @@ function reloadIfReplaced(): void {
 
 export function start(settings: Settings): void {
   document.body.dataset.state = 'idle';
+  ignoreSecondClicks(document);
   const root = document.getElementById('app')!;
   const api = new GatewayApi(settings.gateway, settings.token);
   const draw = (): void => {

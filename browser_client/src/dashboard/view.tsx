@@ -22,13 +22,16 @@ import { UserPage } from './pages/user';
 import { Link } from './parts/elements';
 import { Heading, Notice } from './parts/heading';
 import { hrefOf, type Route } from './route';
+import { DeletionPage } from './run/deletion';
 
 /** A run with more events takes a noticeable time to load, so the notice counts them. */
 const MANY_EVENTS = 1_000;
 
 export function View({ route }: { route: Route }): JSX.Element {
-  const { visitedRun, tab, runList, link, isOnlyTraining } = useModel();
+  const dashboard = useModel();
+  const { visitedRun, tab, runList, link, isOnlyTraining } = dashboard;
   if (isOnlyTraining && route.view !== 'own') route = { view: 'train' };
+  if (['train', 'own'].includes(route.view) && dashboard.mayNot('tasks')) return <OnlyWatching />;
   switch (route.view) {
     case 'runs':
       return <RunsPage />;
@@ -66,6 +69,13 @@ export function View({ route }: { route: Route }): JSX.Element {
   }
 }
 
+const OnlyWatching = (): JSX.Element => (
+  <Notice title="Take part">
+    Your token allows watching runs, but not training. Ask the operator for a training token:{' '}
+    <code>fedbus token create --role train</code>
+  </Notice>
+);
+
 /** Load and show the page for the person's own examples. With `isVisit`, it is the one that a run's visitors see. */
 function OwnView({ isVisit }: { isVisit: boolean }): JSX.Element {
   const { tab } = useModel();
@@ -79,7 +89,10 @@ function OwnView({ isVisit }: { isVisit: boolean }): JSX.Element {
 
 /** Open the run in the URL, and show its page once all its events are read. */
 function RunRoute({ route }: { route: Extract<Route, { run: string }> }): JSX.Element {
-  const run = useModel().run(route.run);
+  const dashboard = useModel();
+  const deletion = dashboard.deletions.get(route.run);
+  if (deletion !== undefined) return <DeletionPage run={route.run} deletion={deletion} />;
+  const run = dashboard.run(route.run);
   if (isMissing(run)) return <Notice title={titleOf(route.run)}>{whyMissing(run, route.run)}</Notice>;
   const { isRead, entries, view } = run.playback;
   if (!isRead || view.started_at === null) {
@@ -106,7 +119,7 @@ function whyMissing(run: OpenRun, name: string): string {
   if (name.endsWith(FILE_SUFFIX)) {
     return 'This run came from a file, which has to be opened again after a reload. Drop the file here.';
   }
-  return 'This gateway has no run with this name.';
+  return 'This gateway has no run with this name. It may have been deleted.';
 }
 
 function PageOfRun({ route, run }: { route: Extract<Route, { run: string }>; run: OpenRun }): JSX.Element {

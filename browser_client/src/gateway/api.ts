@@ -26,6 +26,9 @@ export const openRuns = (lines: readonly RunLine[]): readonly string[] => lines.
 const clientLine = record({ client: text(), engine: text(), leases: integer(0) });
 export type ClientLine = Checked<typeof clientLine>;
 
+/** The gateway confirms a command with a sentence to show. */
+export const commandResult = record({ said: text() });
+
 /** Error codes for denied access. Do not retry: after many wrong tokens, the gateway may reject valid ones, too. */
 export const REFUSAL_CODES = ['token', 'role', 'too_many_failures'];
 
@@ -67,9 +70,9 @@ export class GatewayApi {
   }
 
   /** Send a command and return the gateway's response. */
-  post<T>(path: string, body: unknown, check: Check<T>): Promise<T> {
+  post<T>(path: string, body: unknown, check: Check<T>, timeoutMs = COMMAND_TIMEOUT_MS): Promise<T> {
     const headers = { 'content-type': 'application/json' };
-    return this.#request(path, check, { method: 'POST', body: JSON.stringify(body), headers }, COMMAND_TIMEOUT_MS);
+    return this.#request(path, check, { method: 'POST', body: JSON.stringify(body), headers }, timeoutMs);
   }
 
   /** Send bytes and return the gateway's response. */

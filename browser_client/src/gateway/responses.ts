@@ -5,19 +5,28 @@ import {
   type Checked,
   CheckError,
   flag,
+  list,
   literal,
   optional,
   parseJson,
   record,
   text,
+  withDefault,
 } from '../schemas/checks';
 import { ROLES } from '../schemas/generated/constants';
 
 /**
  * What the gateway reports about the caller's token: its role, and the run and the purpose (`only`) to which it is
- * limited, if any. `steers` is true if administrators may start and end runs through this gateway.
+ * limited, if any. `steers` is true if administrators may start and end runs through this gateway. `rights`
+ * are the kinds of things that the token gets.
  */
-export const Me = record({ role: literal(...ROLES), run: optional(text()), only: optional(text()), steers: flag });
+export const Me = record({
+  role: literal(...ROLES),
+  run: optional(text()),
+  only: optional(text()),
+  steers: flag,
+  rights: withDefault(list(text()), []),
+});
 export type Me = Checked<typeof Me>;
 
 /** Return whether a run of the gateway's list is unfinished. */

@@ -1,4 +1,7 @@
 /** Entry point of a lesson: `#/lesson` is the teacher's page, and every other address that of a phone. */
+import { ignoreSecondClicks } from '../double_clicks';
+
+ignoreSecondClicks(document);
 const page = location.hash.startsWith('#/lesson') ? import('./teacher/start') : import('./phone/start');
 void page.then(({ start }) => start(document.getElementById('app')!));
 // A pasted link that differs only after the # does not load the page again by itself.

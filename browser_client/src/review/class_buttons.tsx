@@ -3,7 +3,6 @@ import type { JSX } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import { counted } from '../dashboard/format';
 import type { ListedPhoto } from '../schemas/generated/review';
-import { isRepeated } from './keys';
 import type { Session } from './session';
 import { labelOf } from './views';
 
@@ -37,8 +36,8 @@ export function ClassButtons({ session, photo, classes, marked = null, onGive }:
       key={name}
       aria-pressed={name === label}
       aria-current={place === marked}
-      onClick={(click) => isRepeated(click) || onGive(name)}
-      // The keyboard stays with the photos, also after a click that is ignored.
+      onClick={() => onGive(name)}
+      // The keyboard stays with the photos.
       onMouseDown={(press) => press.preventDefault()}
     >
       <bdi>{name}</bdi>

@@ -4,7 +4,6 @@ import { useLayoutEffect } from 'preact/hooks';
 import type { ListedPhoto } from '../schemas/generated/review';
 import { KEYED_CHOICES } from './choices';
 import { ClassButtons } from './class_buttons';
-import { isRepeated } from './keys';
 import { About } from './panel';
 import type { Session } from './session';
 import { Thumbnail } from './thumbnail';
@@ -39,7 +38,7 @@ export function Enlarged({ session, photo, dialog, onClose }: Props): JSX.Elemen
   };
   const onClick = (click: MouseEvent): void => {
     const isOnButton = (click.target as Element).closest('button') !== null;
-    if (!isOnButton && !isRepeated(click)) close();
+    if (!isOnButton) close();
   };
   const classes = session.choices.for(photo, session.review.photos, session).slice(0, KEYED_CHOICES);
   return (

@@ -1,4 +1,4 @@
-/** Decides what keys and clicks do. None of them may label a photo that the person has not seen. */
+/** Decides what keys do. None of them may label a photo that the person has not seen. */
 import type { Session } from './session';
 
 export interface Controls {
@@ -35,16 +35,4 @@ function isUndo({ key, code, ctrlKey, metaKey, shiftKey, target }: KeyboardEvent
   // Caps Lock gives a capital, and a keyboard for another script gives its own letter.
   const isZ = /^[a-z]$/i.test(key) ? key.toLowerCase() === 'z' : code === 'KeyZ';
   return (ctrlKey || metaKey) && !shiftKey && isZ && !isEditing;
-}
-
-/** Milliseconds within which a tap repeats the last one. Safari does not count taps as it counts clicks. */
-const DOUBLE_TAP_MS = 300;
-let lastTap = -Infinity;
-
-/** Return whether a click is the second of a double click, which would reach the next photo. */
-export function isRepeated(click: MouseEvent): boolean {
-  if ((click as PointerEvent).pointerType !== 'touch') return click.detail > 1;
-  const isSoon = click.timeStamp - lastTap < DOUBLE_TAP_MS;
-  lastTap = click.timeStamp;
-  return isSoon || click.detail > 1;
 }

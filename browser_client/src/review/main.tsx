@@ -1,5 +1,6 @@
 /** Entry point of the review page. With `?run=NAME`, its server is a gateway, and otherwise that of one list. */
 import { render } from 'preact';
+import { ignoreSecondClicks } from '../double_clicks';
 import { GatewayApi, GatewayError } from '../gateway/api';
 import { Review, Saved } from '../schemas/generated/review';
 import { readSettings } from '../tab/settings';
@@ -68,6 +69,7 @@ async function start(): Promise<void> {
 
   const thumbnails = new Thumbnails((photo, isLarge) => api().file(`${path}/${photo}${isLarge ? '?large' : ''}`));
   const draw = (): void => {
+    if (session.isRunDeleted) return showInstead(session.failure);
     keepView(session.view);
     render(<App session={session} thumbnails={thumbnails} />, root);
   };
@@ -76,7 +78,7 @@ async function start(): Promise<void> {
   void session.save();
   addEventListener('focus', () => void session.refresh());
   setInterval(() => {
-    if (session.failure !== null) void session.retry();
+    if (session.failure !== null && !session.isRunDeleted) void session.retry();
   }, RETRY_MS);
 }
 
@@ -90,6 +92,7 @@ function showInstead(failure: string | null): void {
   );
 }
 
+ignoreSecondClicks(document);
 showInstead(null);
 start().catch((error: Error) => showInstead(error.message));
 // Pasting an address with another token changes only the fragment.

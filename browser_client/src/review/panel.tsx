@@ -4,7 +4,6 @@ import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ListedPhoto } from '../schemas/generated/review';
 import { KEYED_CHOICES } from './choices';
 import { ClassButtons, MOST_BUTTONS } from './class_buttons';
-import { isRepeated } from './keys';
 import type { Session } from './session';
 import { Thumbnail } from './thumbnail';
 import { labelOf, NO_LABEL } from './views';
@@ -121,8 +120,7 @@ function Verdict({
 }: PhotoProps & { hasKeys: boolean; onDone: () => void }): JSX.Element {
   const isChecked = session.corrections.has(photo.id);
   const label = labelOf(photo, session);
-  const act = (click: MouseEvent): void => {
-    if (isRepeated(click)) return onDone();
+  const act = (): void => {
     if (isChecked) session.takeBack();
     else session.confirm();
     onDone();

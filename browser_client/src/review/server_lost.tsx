@@ -3,7 +3,14 @@ import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { asSentence, quantity } from '../dashboard/format';
 import type { Session } from './session';
-import { withCorrections } from './unsaved';
+import { type Unsaved, withCorrections } from './unsaved';
+
+function stateOf({ size, isOnlyInTab }: Unsaved): string {
+  if (size === 0) return 'All your labels are saved.';
+  const labels = quantity(size, 'unsaved labels');
+  if (isOnlyInTab) return `The browser's storage is full, so keep this tab open. It has ${labels}, and tries again.`;
+  return `This browser keeps ${labels}, and tries again.`;
+}
 
 export function ServerLost({ session, onLeave }: { session: Session; onLeave: () => void }): JSX.Element {
   const { unsaved, review } = session;
@@ -16,15 +23,11 @@ export function ServerLost({ session, onLeave }: { session: Session; onLeave: ()
     // On the same port, the new page finds the corrections in the storage.
     location.assign(new URL(target).origin === location.origin ? address.trim() : target);
   };
-  const state =
-    unsaved.size === 0
-      ? 'All your labels are saved.'
-      : `This browser keeps ${quantity(unsaved.size, 'unsaved labels')}, and tries again.`;
   return (
     <form class="banner" data-kind="problem" id="lost" onSubmit={submit}>
       <p role="alert">
-        <b>{asSentence(session.failure ?? '')}</b> {state} If the server has ended, run <code>{review.command}</code>,
-        and open its address in this browser, or paste it here.
+        <b>{asSentence(session.failure ?? '')}</b> {stateOf(unsaved)} If the server has ended, run{' '}
+        <code>{review.command}</code>, and open its address in this browser, or paste it here.
       </p>
       <span class="tools">
         <input

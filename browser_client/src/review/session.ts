@@ -1,4 +1,5 @@
 /** The state of the page: the corrections, the open view with its chosen photo, the steps to undo, and saving. */
+import { GatewayError } from '../gateway/responses';
 import {
   type Advice,
   type ListedPhoto,
@@ -54,6 +55,8 @@ export class Session implements Labels {
   problem: string;
   /** Why the last attempt to save failed, or null if it succeeded. */
   failure: string | null = null;
+  /** True once the gateway has said that it no longer has the run. */
+  isRunDeleted = false;
   /** Returns the position of the photo under the pointer. */
   pointedAt: () => number | null = () => null;
   #steps: Step[] = [];
@@ -196,6 +199,7 @@ export class Session implements Labels {
       review = await this.server.load();
     } catch (error) {
       this.failure = (error as Error).message;
+      this.isRunDeleted = error instanceof GatewayError && error.code === 'run_unknown';
       return this.onChange();
     }
     if (revision !== this.#revision) return;

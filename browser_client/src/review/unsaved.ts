@@ -33,6 +33,11 @@ export class Unsaved {
     return this.#corrections.size;
   }
 
+  /** Whether a reload would lose a correction. */
+  get isOnlyInTab(): boolean {
+    return this.all.some(({ photo }) => this.#onlyHere.has(photo));
+  }
+
   of(photo: string): NewCorrection | undefined {
     return this.#corrections.get(photo);
   }
@@ -43,9 +48,12 @@ export class Unsaved {
     try {
       this.storage.setItem(`${this.#key(photo)}/replaces`, String(replaces ?? ''));
       this.storage.setItem(this.#key(photo), label ?? '');
+      this.#onlyHere.delete(photo);
     } catch {
       // The storage is full. The page still has the correction, and asks before it is closed.
       this.#onlyHere.add(photo);
+      // After a reload, an earlier correction would be sent and replace this one.
+      this.storage.removeItem(this.#key(photo));
     }
   }
 

@@ -28,6 +28,9 @@ export interface Settings {
 /** Key in the session storage: set while the person has this tab train, so that it continues after a reload. */
 const TRAINING_KEY = 'fedbus.training';
 
+/** Key of the tab's token in the session storage, and of the login in the storage that all tabs share. */
+export const TOKEN_KEY = 'fedbus.token';
+
 export const trainedBefore = (): boolean => sessionStorage.getItem(TRAINING_KEY) === '1';
 
 export function rememberTraining(trains: boolean): void {
@@ -51,19 +54,19 @@ export interface BrowserEnvironment {
  * Read the settings from `#token=…` (or `#/some/view?token=…`) and from the query parameters `client`, `gateway`,
  * `threads`, `engine`, `autostart=1` and `headless=1`. `unseen=1` is an alias of `headless=1`.
  *
- * A generated client name is stored for this tab, so that a reloaded page is the same client. The token is also stored
- * for other tabs, so that links can be opened in new ones. Several threads require cross-origin isolation.
+ * A generated client name is stored for this tab, so that a reloaded page is the same client. A first token is also
+ * stored for other tabs, so that links can be opened in new ones. Several threads require cross-origin isolation.
  */
 export function readSettings(from: BrowserEnvironment): Settings {
   const page = new URL(from.href);
   const query = page.searchParams;
   const { token, address } = splitToken(page.hash);
-  if (token !== null) {
-    for (const storage of [from.session, from.shared]) storage.setItem('fedbus.token', token);
-  }
+  if (token !== null) from.session.setItem(TOKEN_KEY, token);
+  // Only `offerLogin` replaces a login, once the gateway has described both tokens.
+  if (token !== null && !from.shared.getItem(TOKEN_KEY)) from.shared.setItem(TOKEN_KEY, token);
   return {
     gateway: gatewayBase(query.get('gateway'), page),
-    token: token ?? from.session.getItem('fedbus.token') ?? from.shared.getItem('fedbus.token') ?? '',
+    token: token ?? from.session.getItem(TOKEN_KEY) ?? from.shared.getItem(TOKEN_KEY) ?? '',
     client: clientName(query.get('client'), from),
     autostart: query.get('autostart') === '1',
     headless: query.get('headless') === '1' || query.get('unseen') === '1',

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { GatewayError } from '../../src/gateway/responses';
 import { Choices } from '../../src/review/choices';
 import { Session } from '../../src/review/session';
 import { handedOver, Unsaved, withCorrections } from '../../src/review/unsaved';
@@ -187,4 +188,34 @@ test('unsaved corrections go only to a review server on this machine', () => {
   for (const other of ['http://shop.example/#token=t', 'javascript:0#token=t', 'http://127.0.0.1:9/', '']) {
     expect(withCorrections(other, corrections)).toBeNull();
   }
+});
+
+test('a full storage neither claims to keep a label, nor brings back the one before it', () => {
+  const kept = new Map<string, string>();
+  let isFull = false;
+  const storage = {
+    getItem: (key: string) => kept.get(key) ?? null,
+    setItem(key: string, value: string): void {
+      if (isFull) throw new DOMException('full', 'QuotaExceededError');
+      kept.set(key, value);
+    },
+    removeItem: (key: string) => void kept.delete(key),
+  };
+  const unsaved = new Unsaved(storage, 'shop.csv', ['a']);
+  unsaved.add({ photo: 'a', label: 'apple', replaces: null });
+  expect(unsaved.isOnlyInTab).toBe(false);
+  isFull = true;
+  unsaved.add({ photo: 'a', label: 'pear', replaces: null });
+  expect(unsaved.isOnlyInTab).toBe(true);
+  expect(new Unsaved(storage, 'shop.csv', ['a']).all).toEqual([]);
+});
+
+test.each([
+  ['run_unknown', true],
+  ['unreachable', false],
+])('after the error %s, the page regards its run as deleted: %s', async (code, isDeleted) => {
+  const fail = () => Promise.reject(new GatewayError(code, 'no'));
+  const session = new Session({ load: fail, save: fail }, REVIEW, opened().session.unsaved, () => undefined);
+  await session.refresh();
+  expect(session.isRunDeleted).toBe(isDeleted);
 });

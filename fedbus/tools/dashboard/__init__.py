@@ -4,7 +4,7 @@ Open ``routes.py`` first, which lists each path with the role that it needs. An 
 administrator has sent for runs. A *job* does slow work in another process, so that the gateway stays responsive. A
 response's ``said`` is a sentence for the dashboard to show.
 
-- Runs: ``run_control``, ``settings_form``, ``status`` and ``invitations``.
+- Runs: ``run_control``, ``run_deletion``, ``settings_form``, ``status`` and ``invitations``.
 - Uploads: ``data_control``, ``data_folder`` and ``photo_choices``.
 - Jobs: ``data_jobs`` runs the programs ``data_worker``, ``label_upload`` and ``visitor_worker``, which report through
   ``worker_process`` and ``upload_listener``.

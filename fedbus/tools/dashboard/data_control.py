@@ -7,7 +7,7 @@ datasets (``prepare``), and polls ``state`` until it can show the ``summary``.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Set
+from collections.abc import AsyncIterator, Collection, Set
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 from weakref import WeakValueDictionary
@@ -130,11 +130,20 @@ class DataControl:
     async def delete(self, request: Request) -> Response:
         """Delete an upload and everything that was made from it. Runs keep their own copy of the data."""
         await read_body(request, Body)
-        entry = await self._entry(request)
+        await self._delete(await self._entry(request))
+        return JSONResponse({})
+
+    async def delete_unless_shared(self, ids: Collection[str], run: str) -> list[str]:
+        """Delete those of these uploads that no other run than this one uses, and return their names."""
+        unshared = [entry for entry in await self._entries() if entry.id in ids and {run} >= set(entry.runs)]
+        for entry in unshared:
+            await self._delete(entry)
+        return [entry.name for entry in unshared]
+
+    async def _delete(self, entry: Entry) -> None:
         async with self._locks.setdefault(entry.id, asyncio.Lock()):
             await self.jobs.stop(entry.id)
             await asyncio.to_thread(self.folder.delete, entry.id)
-        return JSONResponse({})
 
     async def keep_for(self, run: str, form: NewRun) -> None:
         """Keep the upload that a new run uses, directly or through the run that it repeats, until that is deleted."""

@@ -43,6 +43,7 @@ MAX_PART = 255
 """Maximum bytes of a file or folder name on Linux."""
 MAX_DEPTH = 32
 """Maximum number of folders above a file. Datasets have at most five or so."""
+_DELETED = ".deleted"
 _SHOWN_PATH = 40
 """Characters of a path in a message. Its end says most about the file."""
 
@@ -54,7 +55,7 @@ class UploadError(FedbusError):
 
 
 class UploadsUnavailableError(FedbusError):
-    """This gateway cannot store uploaded files."""
+    """This gateway cannot store or delete uploaded files."""
 
     code = "uploads_unavailable"
 
@@ -164,9 +165,11 @@ class DataFolder:
 
     def entries(self) -> list[Entry]:
         """Return all uploads, the last used one first. Delete those that have not been used for too long."""
+        for remains in self._root.glob(f"*{_DELETED}"):
+            shutil.rmtree(remains, ignore_errors=True)
         found = []
         for path in self._root.glob(f"*/{ENTRY_FILE}"):
-            with contextlib.suppress(DataUnknownError):
+            with contextlib.suppress(DataUnknownError, UploadsUnavailableError):
                 entry = self.entry(path.parent.name)
                 expiry = self.expiry(entry)
                 if expiry and datetime.now(UTC) > expiry:
@@ -311,13 +314,24 @@ class DataFolder:
         return changed
 
     def delete(self, id: str) -> None:
-        """Delete an upload and everything made from it. Do nothing if it does not exist."""
-        if ID.fullmatch(id):
-            self._received.pop(id, None)
-            # The description goes first, so that a folder that is half deleted is not listed.
-            with contextlib.suppress(OSError):
-                (self._root / id / ENTRY_FILE).unlink()
-            shutil.rmtree(self._root / id, ignore_errors=True)
+        """Delete an upload and everything made from it. Do nothing if it does not exist.
+
+        Raises:
+            UploadsUnavailableError: some of its files cannot be deleted. ``entries`` tries again.
+        """
+        if not ID.fullmatch(id):
+            return
+        self._received.pop(id, None)
+        # Under this name, a folder that is half deleted is not listed, and is found again after a crash.
+        remains = self._root / f"{id}{_DELETED}"
+        with contextlib.suppress(OSError):
+            (self._root / id).rename(remains)
+        shutil.rmtree(remains, ignore_errors=True)
+        if remains.exists() or (self._root / id).exists():
+            raise UploadsUnavailableError(
+                "the gateway cannot delete all of these files",
+                hint=f"its operator must let it write to the folder {id} in FEDBUS_GATEWAY_DATA_DIR",
+            )
 
     def _write(self, entry: Entry) -> None:
         write_atomically(self._root / entry.id / ENTRY_FILE, entry.model_dump_json(indent=1).encode())

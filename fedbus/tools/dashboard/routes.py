@@ -21,6 +21,7 @@ from fedbus.tools.dashboard.invitations import Invitations
 from fedbus.tools.dashboard.privacy_audits import PrivacyAudits
 from fedbus.tools.dashboard.research import Research
 from fedbus.tools.dashboard.run_control import RunControl
+from fedbus.tools.dashboard.run_deletion import RunDeletion
 from fedbus.tools.dashboard.run_labels import RunLabels
 from fedbus.tools.dashboard.run_photos import RunPhotos
 from fedbus.tools.dashboard.run_truth import serve_truth
@@ -36,14 +37,8 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
     """Yield the dashboard's routes and the gateway's own. Background jobs prepare uploads until the block ends."""
     may_manage_runs = driver.settings.may_manage_runs(driver.bus.connection.settings)
     data = DataControl(driver.settings, driver.bus, may_manage_runs=may_manage_runs)
-    runs = RunControl(driver, data.folder, on_started=data.keep_for)
     downloads = Downloads(driver)
     guard = driver.access.guard
-    research = Research(driver, runs)
-    undo = Undo(runs)
-    visitor_runs = VisitorRuns(driver, runs, data.jobs)
-    embedding = Embedding(driver, runs)
-    labels = RunLabels(driver.bus)
 
     def route(method: str, path: str, handler: Handler, kind: Kind = "administration") -> Route:
         """Return a route for this kind of thing. Its errors name settings by their labels in the dashboard's form."""
@@ -62,6 +57,12 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
         return Route(f"{folder}/{name}", guard(kind, aborted_with_token(partial(downloads.serve, name))))
 
     async with data.running(), diagnosing(driver.bus) as diagnosis:
+        runs = RunControl(driver, data.folder, diagnosis.liveness, on_started=data.keep_for)
+        research = Research(driver, runs)
+        undo = Undo(runs)
+        visitor_runs = VisitorRuns(driver, runs, data.jobs)
+        embedding = Embedding(driver, runs)
+        labels = RunLabels(driver.bus)
         status = StatusPaths(driver, diagnosis).status
         of_run = request_response(reporting_errors(status, spell=as_labels))
         yield [
@@ -73,6 +74,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/runs", runs.start),
             route("POST", "/runs/{run}/rounds", runs.start_round),
             route("POST", "/runs/{run}/cancel", runs.cancel),
+            route("POST", "/runs/{run}/delete", RunDeletion(runs, data).delete),
             # These serve runs with visitors.
             route("POST", "/runs/{run}/back", undo.go_back),
             route("POST", "/runs/{run}/removals", undo.take_out),

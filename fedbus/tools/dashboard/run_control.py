@@ -15,8 +15,6 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
-from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
-from fedbus.agents.core.rounds.protection_notices import NoiseTooStrongError
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.spelling import as_labels
@@ -26,7 +24,7 @@ from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.gateway.transport.request_body import Body, InvalidRequestError, read_body
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.errors import FedbusError, MalformedSubjectError
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.tools.dashboard.data_folder import DataFolder
@@ -41,11 +39,20 @@ from fedbus.tools.dashboard.settings_form import (
     read_form,
 )
 from fedbus.tools.run_control.from_run import check_held_back, check_on_server
-from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
-from fedbus.tools.run_control.run_lookup import CONNECT_S, find_run
+from fedbus.tools.run_control.run_commands import (
+    RunNameTakenError,
+    RunRefusedError,
+    begin_round,
+    begin_run,
+    cancel_run,
+    check_free,
+    new_run_name,
+)
+from fedbus.tools.run_control.run_lookup import CONNECT_S, find_run, is_deleted
 from fedbus.tools.run_control.run_models import find_models
+from fedbus.tools.run_control.start_checks import check_start
 from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.tools.status.liveness import Liveness
 
 
 class MayNotManageError(FedbusError):
@@ -97,11 +104,17 @@ class RunControl:
     """
 
     def __init__(
-        self, driver: CoreDriver, data: DataFolder, *, on_started: Callable[[str, NewRun], Awaitable[None]]
+        self,
+        driver: CoreDriver,
+        data: DataFolder,
+        liveness: Liveness,
+        *,
+        on_started: Callable[[str, NewRun], Awaitable[None]],
     ) -> None:
         self._on_started = on_started
         self._driver = driver
         self._data = data
+        self._liveness = liveness
         self._password = driver.settings.operator_password
 
     async def form(self, request: Request) -> Response:
@@ -126,7 +139,7 @@ class RunControl:
         basis = await self._basis(form.like, form.data, form.settings.get(BEGINS_WITH.name))
         result = await self._read(form, basis)
         problems = {name: as_labels(problem) for name, problem in result.problems.items()}
-        if name_problem := self.problem_of_name(form.name):
+        if name_problem := await self.problem_of_name(form.name):
             problems["name"] = name_problem
         return JSONResponse(
             {
@@ -148,7 +161,12 @@ class RunControl:
             raise InvalidRequestError(f"{field}: {problem}" if field else problem, hint="correct it in the form")
         work = self.as_operator(lambda bus: begin_run(bus, name, run.config, run.sources, first_round=True))
         # This reads and hashes data and model. A separate event loop in a thread keeps the gateway responsive.
-        await asyncio.to_thread(asyncio.run, work)
+        try:
+            await asyncio.to_thread(asyncio.run, work)
+        except RunRefusedError:
+            # The failed run exists, and deleting it must find its upload.
+            await self._on_started(name, form)
+            raise
         await self._on_started(name, form)
         return JSONResponse({"run": name}, 201)
 
@@ -169,14 +187,19 @@ class RunControl:
         ended = await self.as_operator(lambda bus: cancel_run(bus, run, cancellation.reason, by=person))
         return JSONResponse({"said": f"{run} is {ended.status}."})
 
-    def problem_of_name(self, name: str) -> str:
+    async def problem_of_name(self, name: str) -> str:
         """Return why a new run cannot have this name, or an empty text."""
+        if not name:
+            # The start then generates one.
+            return ""
         try:
-            # An empty name is allowed, because one is generated then.
-            valid_token(name or "any")
-        except FedbusError as error:
+            await check_free(self._driver.bus, valid_token(name))
+        except MalformedSubjectError as error:
             return error.hint
-        return "a run with this name exists" if name in self._driver.runs else ""
+        except RunNameTakenError:
+            was_deleted = await is_deleted(self._driver.bus, name)
+            return "the name of a deleted run cannot be used again" if was_deleted else "a run with this name exists"
+        return ""
 
     async def _basis(self, earlier_run: str, upload: str, chosen: str | None) -> Basis:
         """Return what gives a form its data, model and defaults: an upload, else an earlier run, else the sample.
@@ -207,19 +230,26 @@ class RunControl:
         return started.model_copy(update={"base_model": available.models[number]})
 
     async def _read(self, form: NewRun, basis: Basis) -> FormResult:
-        """Read a form, and add the problems and notices that depend on stored objects."""
+        """Read a form, and add the problems and notices that depend on data, model and labeller.
+
+        Both the check and the start use this, so that the start refuses nothing that the check has passed.
+        """
         result = await asyncio.to_thread(read_form, form.settings, basis)
         if result.run is None:
             return result
+        if reason := self._liveness.why_unusable(result.run.config.labelling.provider):
+            return FormResult(None, {"labelling.provider": reason})
         try:
             if isinstance(basis, RunStarted):
                 # Users must not be measured on examples on which the earlier run's model has trained.
                 await check_held_back(self._driver.bus, basis, basis.base_model, result.run.config)
             objects = self._driver.bus.objects
             limit = self._driver.settings.max_upload_bytes
-            return FormResult(result.run, notices=await start_notices(result.run, objects, max_upload=limit))
-        except (RunFileError, ProtectionConflictError, NoiseTooStrongError) as error:
+            notices = await start_notices(result.run, objects, max_upload=limit)
+            await check_start(self._driver.bus, result.run)
+        except FedbusError as error:
             return FormResult(None, {"": error.with_hint})
+        return FormResult(result.run, notices=notices)
 
     async def as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
         """Do some work with the operator's login. Raise MayNotManageError if the gateway lacks it."""

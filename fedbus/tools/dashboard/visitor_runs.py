@@ -39,7 +39,7 @@ class VisitorRuns:
     async def check(self, request: Request) -> Response:
         """Return the problems of a filled-in form, and the equivalent command."""
         form = await read_body(request, VisitorForm)
-        problems = self._problems(form)
+        problems = await self._problems(form)
         return JSONResponse({"problems": problems, "command": "" if problems else form.command()})
 
     async def start(self, request: Request) -> Response:
@@ -48,7 +48,7 @@ class VisitorRuns:
         form.name = form.name or new_run_name()
         # A gateway without the operator's login fails here, before the slow work.
         await self._runs.as_operator(lambda bus: check_free(bus, valid_token(form.name)))
-        for field, problem in self._problems(form).items():
+        for field, problem in (await self._problems(form)).items():
             raise InvalidRequestError(f"{field}: {problem}", hint="correct it in the form")
         if len(self._jobs.unfinished()) >= MAX_OPEN_JOBS:
             raise InvalidRequestError(f"the gateway is preparing {MAX_OPEN_JOBS} other runs", hint="try again later")
@@ -78,10 +78,10 @@ class VisitorRuns:
             return "building", "waiting for another preparation"
         return "building", job.report.stage
 
-    def _problems(self, form: VisitorForm) -> dict[str, str]:
+    async def _problems(self, form: VisitorForm) -> dict[str, str]:
         """Return the problems of a form by field, including a name that a run or an unfinished job has taken."""
         problems = form.problems()
-        if problem := self._runs.problem_of_name(form.name):
+        if problem := await self._runs.problem_of_name(form.name):
             problems["name"] = problem
         elif self._jobs.find(_job_id(form.name)) in self._jobs.unfinished():
             problems["name"] = "a run with this name is being prepared"

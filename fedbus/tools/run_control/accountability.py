@@ -57,15 +57,15 @@ async def record_withdrawal(bus: Bus, site: str) -> None:
     await _record_removal(bus, AuditEntry(action="withdrew", by=local_user(), sites=(site,)), first_token)
 
 
-async def record_deletion(bus: Bus, run: str) -> None:
-    """Record that the local user deletes a run. Call this while the run still has its first and its last event."""
+async def record_deletion(bus: Bus, run: str, by: str = "") -> None:
+    """Record that ``by``, or else the local user, deletes a run. The run must still have its first and last event."""
     start = await bus.find(filter_of(RunStarted, run=run))
     started = start.event.data if start else None
     if start is None or not isinstance(started, RunStarted):
         return
     for entry in await _of_runs(bus, run):
         await AuditTrail(bus.connection).add(entry)
-    deleted = AuditEntry(action="deleted", by=local_user(), run=run, sites=started.config.sites)
+    deleted = AuditEntry(action="deleted", by=by or local_user(), run=run, sites=started.config.sites)
     await _record_removal(bus, deleted, start.event.id)
 
 

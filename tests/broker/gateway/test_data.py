@@ -7,6 +7,7 @@ import io
 import json
 import os
 import random
+import shutil
 import zipfile
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
@@ -25,7 +26,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.dashboard.data_folder import DataFolder
+from fedbus.tools.dashboard.data_folder import DataFolder, UploadsUnavailableError
 from fedbus.tools.run_control.deletion.removal import delete_run
 from tests.broker.gateway.conftest import JOIN, Gateway, granted, reading, serving
 from tests.conftest import wait_for
@@ -163,6 +164,36 @@ async def test_a_run_trains_on_uploaded_images(gateway: Gateway, page: httpx2.As
         await delete_run(gateway.bus, name, lambda *_: None)
     (expiry,) = await expiries()
     assert (datetime.fromisoformat(expiry or "") - datetime.now(UTC)).days == 29
+
+
+async def test_an_upload_is_deleted_with_its_last_run_if_the_person_has_agreed(
+    gateway: Gateway, page: httpx2.AsyncClient, tmp_path: Path
+) -> None:
+    folder = DataFolder(GatewaySettings(data_dir=tmp_path / "data"))
+    runs_by_name = {"own.csv": ("shop",), "shared.csv": ("other", "shop"), "unasked.csv": ("shop",)}
+    own, shared, unasked = (
+        folder.update(folder.begin(name, 1, 1), runs=runs).id for name, runs in runs_by_name.items()
+    )
+    agreed = {"uploads": [own, shared]}
+    assert (await page.post("/runs/shop/delete", json=agreed)).status_code == 400
+    assert len(folder.entries()) == 3, "an open run keeps its uploads"
+    await page.post("/runs/shop/cancel", json={})
+    assert "own.csv" in (await page.post("/runs/shop/delete", json=agreed)).json()["said"]
+    assert {path.name for path in (tmp_path / "data").iterdir()} == {shared, unasked}
+
+
+def test_files_that_stay_are_not_reported_as_deleted_and_go_later(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder = DataFolder(GatewaySettings(data_dir=tmp_path / "data"))
+    entry = folder.begin("stuck.csv", files=1, size=1)
+    with monkeypatch.context() as patch:
+        # Permissions do not stop root, as whom tests may run.
+        patch.setattr(shutil, "rmtree", lambda *_, **__: None)
+        with pytest.raises(UploadsUnavailableError):
+            folder.delete(entry.id)
+    assert folder.entries() == []
+    assert list((tmp_path / "data").iterdir()) == []
 
 
 async def test_an_expired_upload_is_deleted_although_nobody_looks(bus: Bus, tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -14,17 +15,22 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStar
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.request_body import MAX_BODY
+from fedbus.agents.labeller import service as labeller
+from fedbus.agents.runtime.process import sending_heartbeats
 from fedbus.bus.broker.accounts import new_passwords
+from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.tokens import operators_token
 from fedbus.tools.dashboard.invitations import reachable
 from fedbus.tools.dashboard.routes import with_dashboard
 from fedbus.tools.dashboard.settings_form import as_command, fields, read_form
 from tests.broker.gateway.conftest import JOIN, METRICS, Gateway, granted, reading, serving, talking, update
+from tests.conftest import wait_for
 from tests.support.builders import RUN, config, run_started
 from tests.vectors.view_case import published
 
@@ -108,6 +114,62 @@ async def test_problems_of_a_form_are_reported_by_field(
     checked = (await page.post("/runs/check", json={"settings": settings})).json()
     assert text in checked["problems"][field]
     assert (await page.post("/runs", json={"settings": settings})).status_code == 400
+
+
+async def refusal(page: httpx2.AsyncClient, form: dict[str, Any]) -> dict[str, str]:
+    """Return the problems that the check finds in a form, which the start must refuse too."""
+    problems: dict[str, str] = (await page.post("/runs/check", json=form)).json()["problems"]
+    assert (await page.post("/runs", json=form)).status_code == 400
+    return problems
+
+
+async def test_the_check_finds_what_does_not_suit_model_or_data(page: httpx2.AsyncClient) -> None:
+    assert (await page.post("/runs", json={"name": "earlier", "settings": {"users": "5"}})).status_code == 201
+    unsuitable = [
+        ({"strategy": "class-sums"}, "linear head"),
+        ({"training.personal": "nothing"}, "'nothing'"),
+        ({"training.corrections": "fast"}, "int8"),
+        ({"best_by": "recall:hat"}, "'hat'"),
+        ({"attack": "backdoor,target=99"}, "target 99"),
+        ({"attack": "sign-flip,users=0.001"}, "less than one"),
+    ]
+    for like in ("", "earlier"):
+        for settings, text in unsuitable:
+            assert text in (await refusal(page, {"like": like, "settings": settings}))[""]
+
+
+async def test_the_check_finds_a_provider_that_every_labeller_refuses(
+    gateway: Gateway, page: httpx2.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("OPENAI_API_KEY", raising=False)
+    form = {"settings": {"labelling.provider": "openai"}}
+
+    async def is_refused() -> bool:
+        return "labelling.provider" in (await page.post("/runs/check", json=form)).json()["problems"]
+
+    assert not await is_refused(), "a labeller that starts later may have a key"
+    async with background(labeller.serve(gateway.bus, asyncio.Event())), sending_heartbeats(gateway.bus, "labeller"):
+        await wait_for(is_refused)
+        for provider, text in (("openai", "OPENAI_API_KEY"), ("recorded", "FEDBUS_LABELS_FILE")):
+            problems = await refusal(page, {"name": "unlabelled", "settings": {"labelling.provider": provider}})
+            assert text in problems["labelling.provider"]
+    assert await newest(gateway.bus, "unlabelled", RunStarted) is None
+
+
+async def test_a_finished_run_is_deleted_and_no_form_takes_its_name(gateway: Gateway, page: httpx2.AsyncClient) -> None:
+    assert "has not ended" in (await page.post("/runs/shop/delete", json={})).text
+    assert (await page.post("/runs/unknown/delete", json={})).status_code == 404
+    await page.post("/runs/shop/cancel", json={})
+    async with reading(gateway, await granted(gateway.bus, "train")) as other:
+        assert (await other.post("/runs/shop/delete", json={})).status_code == 403
+    for response in await asyncio.gather(*(page.post("/runs/shop/delete", json={}) for _ in range(2))):
+        assert response.json() == {"said": "shop is deleted."}
+    assert await newest(gateway.bus, "shop", RunStarted) is None
+    (deletion,) = (entry for entry in await AuditTrail(gateway.bus.connection).entries() if entry.action == "deleted")
+    assert "admin token" in deletion.by
+    assert "deleted" in (await refusal(page, {"name": "shop"}))["name"]
+    visitors = {"name": "shop", "examples": "texts", "classes": "good, bad"}
+    assert "deleted" in (await page.post("/visitor-runs/check", json=visitors)).json()["problems"]["name"]
 
 
 async def test_the_next_round_can_be_requested_while_one_is_open_and_a_run_can_be_cancelled(

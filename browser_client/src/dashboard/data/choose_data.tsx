@@ -7,16 +7,17 @@
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { askFirst, type Question } from '../../ask_first';
 import { record } from '../../schemas/checks';
 import { messageOf } from '../../training/engine';
 import { useDroppedFiles, useModel } from '../context';
-import { byteSize, percent, quantity } from '../format';
+import { byteSize, percent, quantity, shortList } from '../format';
 import { startLoading } from '../loading';
 import { Bar, Card, FileButton, Problem } from '../parts/elements';
 import { Sources } from '../parts/sources';
 import { newRun } from '../route';
 import { type ChosenFiles, chosenIn, droppedIn } from './chosen_files';
-import { type DataList, dataList } from './upload';
+import { type DataList, dataList, type DataState } from './upload';
 
 /** Prefix that tells the ids of uploaded data from names of runs in the list. Names of runs have no slash. */
 const DATA = 'data/';
@@ -139,16 +140,32 @@ function UploadProgress(): JSX.Element {
   );
 }
 
+function questionAbout({ name, files, runs }: DataState): Question {
+  let details = `The server deletes ${quantity(files, 'uploaded files')}, and what it has prepared from them.`;
+  if (runs.length > 0) details += ` A run keeps its own copy of the examples until you delete it: ${shortList(runs)}.`;
+  return { title: `Delete ${name}?`, details, action: 'Delete the files' };
+}
+
 function DeleteData({ id, onDeleted }: { id: string; onDeleted: () => void }): JSX.Element {
   const { api } = useModel();
   const [problem, setProblem] = useState('');
-  const remove = (): void => {
-    // The button appears only after the gateway has listed its uploads, so `api` exists. The reply needs no fields.
-    api!.post(`data/${id}/delete`, {}, record({})).then(onDeleted, (error: unknown) => setProblem(messageOf(error)));
+  const remove = async (): Promise<void> => {
+    setProblem('');
+    try {
+      // The button appears only after the gateway has listed its uploads, so `api` exists.
+      const upload = (await api!.get('data', dataList)).entries.find((entry) => entry.id === id);
+      if (upload !== undefined) {
+        if (!(await askFirst(questionAbout(upload)))) return;
+        await api!.post(`data/${id}/delete`, {}, record({}));
+      }
+      onDeleted();
+    } catch (error) {
+      setProblem(messageOf(error));
+    }
   };
   return (
     <>
-      <button type="button" class="danger" onClick={remove}>
+      <button type="button" class="danger" onClick={() => void remove()}>
         Delete these files
       </button>
       {problem !== '' && (

@@ -4,6 +4,7 @@
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { askFirst } from '../../ask_first';
 import type { GatewayApi } from '../../gateway/api';
 import { type Checked, integer, optional, record, text } from '../../schemas/checks';
 import { useModel } from '../context';
@@ -14,7 +15,7 @@ import { useDraft } from '../starting/drafts';
 import { hasAny, useSubmission } from '../starting/submission';
 import { ClientElement } from './client_element';
 import { CopyBlock } from './copy_block';
-import { mayManage, PageFields, problemsOfPage, useEmbeddingPage } from './embedding_page';
+import { PageFields, problemsOfPage, useEmbeddingPage } from './embedding_page';
 
 /**
  * The gateway's response with the code. `link` and `preview`, the attributes for a `<fedbus-client>` element, let
@@ -38,7 +39,7 @@ export function EmbedCode({ run, isRequested = false }: { run: string; isRequest
   const dashboard = useModel();
   // Creating a token needs a gateway that has accepted the dashboard's token (`me`), and a run that is not from a file.
   if (dashboard.api === null || dashboard.me === null || run.endsWith(FILE_SUFFIX)) return null;
-  if (mayManage(dashboard)) return <FormOrCode key={run} api={dashboard.api} run={run} isRequested={isRequested} />;
+  if (dashboard.mayManage) return <FormOrCode key={run} api={dashboard.api} run={run} isRequested={isRequested} />;
   return (
     <>
       <p class="lead">On the server, this command prints the code. Give it the address of your page.</p>
@@ -78,9 +79,11 @@ function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; i
 
 function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.Element {
   const { html, link, origin, token_id, clients, warning, preview, onAnother } = props;
-  // The link contains the public token. Opening it in this browser would replace the administrator's stored token for
-  // new tabs, so the administrator tries the element inside this page instead.
   const [isTrying, setTrying] = useState(false);
+  const forget = async (): Promise<void> => {
+    const details = `The code for ${origin} keeps working, but cannot be shown again. Copy it first.`;
+    if (await askFirst({ title: 'Replace this code?', details, action: 'Replace it' })) onAnother();
+  };
   return (
     <>
       <p>
@@ -100,7 +103,7 @@ function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.
         <button type="button" class="quiet" aria-expanded={isTrying} onClick={() => setTrying(!isTrying)}>
           Try it as a visitor
         </button>
-        <button type="button" class="quiet" onClick={onAnother}>
+        <button type="button" class="quiet" onClick={() => void forget()}>
           Code for another site
         </button>
       </div>

@@ -4,7 +4,6 @@
 import type { JSX } from 'preact';
 import type { GatewayApi } from '../../gateway/api';
 import { type Checked, named, record, text } from '../../schemas/checks';
-import type { Model } from '../model';
 import { useDraft } from '../starting/drafts';
 import { Field } from '../starting/fields';
 import type { Problems, Submission } from '../starting/submission';
@@ -18,12 +17,6 @@ const checkResult = record({ problems: named(text()) });
  * website.
  */
 export const useEmbeddingPage = () => useDraft('owners-page', EmbeddingPage, { address: '', owner: '', policy: '' });
-
-/**
- * Return whether this dashboard can start runs and create tokens. That takes an administrator's token, and a gateway
- * whose settings let it start and end runs (`steers`).
- */
-export const mayManage = (model: Model): boolean => model.hasRole('admin') && model.me?.steers === true;
 
 /** Let the gateway check the fields, and return a message for each faulty one, by its name. */
 export async function problemsOfPage(api: GatewayApi, page: EmbeddingPage & { is_trial?: boolean }): Promise<Problems> {

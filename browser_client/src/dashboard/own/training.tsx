@@ -10,6 +10,7 @@
  */
 import type { ComponentChildren, JSX } from 'preact';
 import { useContext } from 'preact/hooks';
+import { askFirst } from '../../ask_first';
 import { ownRisk } from '../../privacy/wording';
 import { displayName } from '../../runs/details';
 import { trainsOnAll } from '../../runs/processed_examples';
@@ -204,6 +205,10 @@ function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
     return isInCard && cards.includes(label!) ? label : null;
   });
   if (list.shard === null || !cardOfExample.includes(card)) return null;
+  const remove = async (title: string, index: number): Promise<void> => {
+    const details = 'This tab forgets the example and its label.';
+    if (await askFirst({ title: `Remove ${title}?`, details, action: 'Remove it' })) await list.remove(index);
+  };
   const mostGuesses = card === null ? Infinity : 1;
   return (
     <ol class="gallery own" data-type={noun} aria-label={card === null ? `Your ${noun}` : `Your ${noun} of ${card}`}>
@@ -231,7 +236,7 @@ function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
               />
             )}
             <small>{guessText(shown, classes)}</small>
-            <button type="button" class="mini" aria-label={`Remove ${title}`} onClick={() => void list.remove(index)}>
+            <button type="button" class="mini" aria-label={`Remove ${title}`} onClick={() => void remove(title, index)}>
               Remove
             </button>
           </li>

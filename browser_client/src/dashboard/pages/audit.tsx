@@ -28,9 +28,7 @@ export function AuditLink({ run, round, user }: AuditProps): JSX.Element | null 
   const dashboard = useModel();
   const name = useRunName();
   if (!run.playback.view.has.images || run.playback.latest('model.published', round) === null) return null;
-  // Reading an update needs the role `train`. A token that is limited to one run (`me.run`) may not read updates even
-  // with that role, because web pages publish such tokens.
-  if (run.feed !== null && (!dashboard.hasRole('train') || dashboard.me!.run !== null)) return null;
+  if (run.feed !== null && !dashboard.may('exports')) return null;
   return (
     <p class="lead" id="audit-link">
       {run.feed === null ? (

@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { useModel } from '../context';
 import { Link } from '../parts/elements';
 import { Heading, Notice } from '../parts/heading';
+import { CannotManage } from '../parts/manage_run';
 import { newRun, type NewRunRoute } from '../route';
 import { AtSites } from '../starting/at_sites';
 import { TryIt } from '../starting/try_it';
@@ -16,7 +17,7 @@ export function NewRunPage({ route }: { route: NewRunRoute }): JSX.Element {
   const { way, like, data, requested } = route;
   if (api === null) return <Notice title="New run">This file has no gateway, so it cannot start runs.</Notice>;
   // The form is also shown until the gateway has described the token.
-  if (me !== null && !model.hasRole('admin')) {
+  if (model.mayNot('administration')) {
     return (
       <Notice title="New run">
         Your token cannot start runs. Open the address that <code>fedbus dashboard</code> prints on the server.
@@ -24,6 +25,13 @@ export function NewRunPage({ route }: { route: NewRunRoute }): JSX.Element {
     );
   }
   if (way === 'sites') return <AtSites gateway={api.base} />;
+  if (me?.steers === false) {
+    return (
+      <Notice title="New run">
+        <CannotManage /> Use <code>fedbus run start</code> instead.
+      </Notice>
+    );
+  }
   if (way === 'visitors') return requested ? <VisitorProgress api={api} run={requested} /> : <VisitorForm api={api} />;
   if (way || like || data) return <TryIt like={like} data={data} showsAll={way === 'settings'} />;
   return (

@@ -6,7 +6,7 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { openRuns } from '../../gateway/api';
 import { useModel } from '../context';
-import type { OpenRun } from '../model';
+import { isMissing, type OpenRun } from '../model';
 import { OwnImages } from '../own/images';
 import { OwnRows } from '../own/rows';
 import { OwnTexts } from '../own/texts';
@@ -83,6 +83,7 @@ function OwnExamples({ name, run, isOpen }: { name: string; run: OpenRun; isOpen
   const origin = useTableOrigin(model !== undefined && 'values' in model ? name : null);
   const offer = useOffer(name);
   const schema = origin.value?.schema ?? null;
+  if (isMissing(run)) return <p class="lead">This gateway has no run {name}. It may have been deleted.</p>;
   if (manifest === null || model === undefined) {
     return <p class="lead">{problem === '' ? 'Loading the run …' : `The run failed to load: ${problem}`}</p>;
   }

@@ -80,7 +80,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
 function ReviewLink({ run }: { run: OpenRun }): JSX.Element | null {
   const dashboard = useModel();
   const { has } = run.playback.view;
-  if (!has.labeller || !has.images || run.feed === null || !dashboard.hasRole('admin')) return null;
+  if (!has.labeller || !has.images || run.feed === null || !dashboard.may('administration')) return null;
   const address = new URLSearchParams({ run: run.playback.run });
   const gateway = new URLSearchParams(location.search).get('gateway');
   if (gateway !== null) address.set('gateway', gateway);

@@ -54,7 +54,7 @@ export function RunsPage(): JSX.Element {
             accept=".jsonl,.gz"
             onChoose={(files) => void dashboard.openFiles(files)}
           />
-          {dashboard.hasRole('admin') && (
+          {dashboard.mayManage && (
             <Link to={newRun()} class="button">
               New run
             </Link>
@@ -116,23 +116,24 @@ export function RunsPage(): JSX.Element {
 }
 
 function NoRuns(): JSX.Element {
-  const isAdmin = useModel().hasRole('admin');
+  const { mayManage } = useModel();
   return (
     <>
       <div class="welcome">
         <h2>No runs yet</h2>
         <p class="lead">
           A run trains one model with many users.{' '}
-          {isAdmin ? 'Choose how to begin.' : 'It appears here as soon as an administrator starts one.'}
+          {mayManage ? 'Choose how to begin.' : 'It appears here as soon as an administrator starts one.'}
         </p>
       </div>
-      {isAdmin && <Ways />}
+      {mayManage && <Ways />}
     </>
   );
 }
 
 /** The devices that wait for the first run, and the invitation for more. Only administrators get their list. */
 function Devices({ clients }: { clients: readonly ClientLine[] }): JSX.Element {
+  const { mayManage } = useModel();
   const [shown, showAllButton] = useFirstRows(clients, MAX_DEVICES_LISTED, 'devices');
   return (
     <Card title="Devices" id="devices" aside={<span class="soft">{counted(clients.length)} connected</span>}>
@@ -147,7 +148,7 @@ function Devices({ clients }: { clients: readonly ClientLine[] }): JSX.Element {
         ))}
       </ul>
       {showAllButton}
-      <Invitation />
+      {mayManage && <Invitation />}
     </Card>
   );
 }

@@ -24,7 +24,7 @@ export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
     <div class="one-column">
       <Heading title="Settings">
         <span class="actions">
-          {model.hasRole('admin') && hasForm(run.playback.view.has) && (
+          {model.mayManage && run.feed !== null && hasForm(run.playback.view.has) && (
             <Link to={{ view: 'new', like: name, data: '' }} class="button quiet">
               New run with these settings
             </Link>

@@ -40,7 +40,6 @@ export function TrainPage(): JSX.Element {
     setLoading(false);
     dashboard.drawNow();
   };
-  const isForbidden = dashboard.me !== null && !dashboard.hasRole('train');
   const running = participation?.view.running === true;
   const open = openRuns(dashboard.runsForTabs);
   const isIdle = dashboard.runList !== null && open.length === 0;
@@ -67,22 +66,11 @@ export function TrainPage(): JSX.Element {
             Pause
           </button>
         ) : (
-          <button
-            id="start"
-            type="button"
-            disabled={loading || isForbidden || dashboard.tab === null}
-            onClick={() => void start()}
-          >
+          <button id="start" type="button" disabled={loading || dashboard.tab === null} onClick={() => void start()}>
             {participation === null || participation.state === 'idle' ? 'Start training' : 'Continue'}
           </button>
         )}
       </div>
-      {isForbidden && (
-        <Banner>
-          Your token allows watching runs, but not training. Ask the operator for a training token:{' '}
-          <code>fedbus token create --role train</code>
-        </Banner>
-      )}
       <Banner id="crashed" role="alert">
         {crashNotice(participation?.crashed ?? [])}
       </Banner>
@@ -106,15 +94,15 @@ export function TrainPage(): JSX.Element {
           {consent}
           {openRuns(visitorRuns).map((run) => (
             <p key={run} class="lead">
-              <Link to={{ view: 'run', run }}>{run}</Link> learns from visitors, who take part through a link of their
-              own.
+              {dashboard.may('results') ? <Link to={{ view: 'run', run }}>{run}</Link> : run} learns from visitors, who
+              take part through a link of their own.
             </p>
           ))}
         </div>
         <div>
           <HowItWorks />
           {dashboard.tab !== null && <OwnExamplesLink />}
-          {dashboard.hasRole('admin') && (
+          {dashboard.mayManage && (
             <FoldingCard title="Invite other devices" id="invite">
               <Invitation />
             </FoldingCard>

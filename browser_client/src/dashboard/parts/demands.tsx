@@ -1,5 +1,6 @@
 /** The controls for what a person demands of a run before this tab trains for it. */
 import type { JSX } from 'preact';
+import { askFirst } from '../../ask_first';
 import { type Policy, type Terms, whyRefused, withChangedKeys } from '../../privacy/policy';
 import { useModel } from '../context';
 import { obstacleOf } from './offer';
@@ -9,7 +10,9 @@ export function Demands(): JSX.Element {
   const { demands } = useModel().tab!;
   const { requiresProtection, pins } = demands.policy;
   const hasPins = pins.size > 0;
-  const removePins = (): void => {
+  const removePins = async (): Promise<void> => {
+    const details = 'This tab can then train in runs without these helpers. Only the link can pin them again.';
+    if (!(await askFirst({ title: 'Remove the pins?', details, action: 'Remove them' }))) return;
     // The pins came from the parameters of the URL. Remove those, or a reload would pin the helpers again.
     history.replaceState(null, '', location.hash.split('?')[0]);
     demands.removePins();
@@ -28,7 +31,7 @@ export function Demands(): JSX.Element {
       {hasPins && (
         <p class="lead">
           A link has pinned helpers, which every run must have: {[...pins.keys()].join(', ')}.{' '}
-          <button type="button" class="mini" onClick={removePins}>
+          <button type="button" class="mini" onClick={() => void removePins()}>
             Remove the pins
           </button>
         </p>

@@ -5,6 +5,7 @@ import { newestRound, resultRound } from '../../runs/result';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
 import { asSentence } from '../format';
+import type { Kind } from '../gateway_state';
 import { inCommands, type OpenRun } from '../model';
 import { roundName } from '../run_texts';
 import { saveFile } from '../save_file';
@@ -22,17 +23,15 @@ function useDownloads(run: OpenRun) {
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
   const round = resultRound(view);
-  // The gateway serves no files for a run that was opened from a file (it has no `feed`), nor to a token that is
-  // limited to one run (`me.run`). Models and photos also need a token that may train.
-  const isServed = run.feed !== null && dashboard.me?.run === null;
-  const mayTrain = isServed && dashboard.hasRole('train');
+  // The gateway serves no files for a run that was opened from a file, which has no `feed`.
+  const serves = (kind: Kind): boolean => run.feed !== null && dashboard.may(kind);
   const hasModel = !run.playback.latestData('fedbus.run.finished')?.has_learned_nothing;
   const save = async (path: string): Promise<void> => {
     setBusy(path);
     setProblem('');
     try {
       // Without the gateway, the only button is that for the table of rounds, which an HTML report contains.
-      const content = isServed ? await dashboard.api!.file(`runs/${view.run}/${path}`) : run.table!;
+      const content = run.feed !== null ? await dashboard.api!.file(`runs/${view.run}/${path}`) : run.table!;
       const download = `${view.run}-${path.replace(/^rounds\/(\d+)\//, 'round-$1-')}`;
       saveFile(content, download);
     } catch (error) {
@@ -40,13 +39,13 @@ function useDownloads(run: OpenRun) {
     }
     setBusy('');
   };
-  return { round, isServed, mayTrain, hasModel, busy, problem, save };
+  return { round, serves, hasModel, busy, problem, save };
 }
 
 /** The button for the run's model, if the token may load it. */
 export function ModelDownload({ run }: { run: OpenRun }): JSX.Element | null {
-  const { round, mayTrain, hasModel, busy, problem, save } = useDownloads(run);
-  if (!mayTrain || !hasModel) return null;
+  const { round, serves, hasModel, busy, problem, save } = useDownloads(run);
+  if (!serves('exports') || !hasModel) return null;
   const label = round === newestRound(run.playback.view) ? 'Download model' : `Download ${roundName(round)}`;
   return (
     <>
@@ -63,7 +62,7 @@ const WITH_PATH = 'Type commands in the folder in which you started fedbus.';
 
 export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
-  const { round, isServed, mayTrain, hasModel, busy, problem, save } = useDownloads(run);
+  const { round, serves, hasModel, busy, problem, save } = useDownloads(run);
   const button = (label: string, path: string): JSX.Element => (
     <button type="button" class="quiet" disabled={busy !== ''} onClick={() => void save(path)}>
       {label}
@@ -75,10 +74,10 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const modelLabel = wording.modelFile(round, isOnnx);
   const buttons = (
     <div class="tools">
-      {mayTrain && hasModel && button(modelLabel, `rounds/${round}/model.zip`)}
-      {(isServed || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
-      {isServed && button('Report', 'report.html')}
-      {mayTrain && hasPhotos(run) && button('Report with photos', 'report-with-photos.zip')}
+      {serves('exports') && hasModel && button(modelLabel, `rounds/${round}/model.zip`)}
+      {(serves('monitoring') || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
+      {serves('report') && button('Report', 'report.html')}
+      {serves('exports') && hasPhotos(run) && button('Report with photos', 'report-with-photos.zip')}
     </div>
   );
   return (
@@ -92,7 +91,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
             {wording.exported(round)}.{' '}
           </>
         )}
-        {!isServed && !run.table && (
+        {!serves('monitoring') && !run.table && (
           <>
             <code>fedbus report {view.run}</code> writes a report, which offers the table.{' '}
           </>

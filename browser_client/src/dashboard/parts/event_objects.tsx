@@ -6,12 +6,26 @@ import { useState } from 'preact/hooks';
 import { shortDigest } from '../../runs/settings_table';
 import type { Ref } from '../../schemas/generated/protocol';
 import { messageOf } from '../../training/engine';
+import { useModel } from '../context';
 import { byteSize } from '../format';
+import type { Kind } from '../gateway_state';
 import type { OpenRun } from '../model';
 
 /** How much of an object is shown, because a model can have hundreds of megabytes. */
 const SHOWN_CHARACTERS = 100_000;
 const SHOWN_BYTES = 256;
+
+/** The kind of an object by the field that names it, as in docs/operate/tokens.md. All others are for administrators. */
+const KINDS_OF_FIELDS: Readonly<Record<string, Kind>> = {
+  dataset: 'outline',
+  artifacts: 'outline',
+  spec: 'outline',
+  details: 'scores',
+  'fit.result': 'scores',
+  base_model: 'models',
+  model: 'models',
+  shard: 'examples',
+};
 
 interface NamedRef extends Ref {
   readonly path: string;
@@ -27,9 +41,16 @@ function refsIn(value: unknown, path = ''): readonly NamedRef[] {
 
 /** List the objects in an event's `data`. One at a time shows its content, or the error of loading it. */
 export function Objects({ run, data }: { run: OpenRun; data: unknown }): JSX.Element | null {
+  const dashboard = useModel();
   const refs = refsIn(data);
   const [shown, setShown] = useState<{ readonly sha256: string; readonly text: string } | null>(null);
   if (refs.length === 0) return null;
+  const mayOpen = ({ path }: NamedRef): boolean => {
+    if (run.feed === null) return true;
+    // No token gets a dataset that refers to test examples.
+    const isSecret = path === 'dataset' && run.playback.view.has.held_out;
+    return !isSecret && dashboard.may(KINDS_OF_FIELDS[path] ?? 'administration');
+  };
   const open = async (ref: NamedRef): Promise<void> => {
     const text = await run.object(ref).then(objectText, messageOf);
     setShown({ sha256: ref.sha256, text });
@@ -41,9 +62,11 @@ export function Objects({ run, data }: { run: OpenRun; data: unknown }): JSX.Ele
         {refs.map((ref) => (
           <li key={ref.path}>
             <b>{ref.path}</b> {byteSize(ref.size)} <code title={ref.sha256}>{shortDigest(ref.sha256)}</code>{' '}
-            <button type="button" class="mini" onClick={() => void open(ref)}>
-              Show content
-            </button>
+            {mayOpen(ref) && (
+              <button type="button" class="mini" onClick={() => void open(ref)}>
+                Show content
+              </button>
+            )}
             {shown?.sha256 === ref.sha256 && <pre tabIndex={0}>{shown.text}</pre>}
           </li>
         ))}

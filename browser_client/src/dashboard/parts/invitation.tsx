@@ -40,7 +40,9 @@ export function Invitation(): JSX.Element {
           <QrCode text={created.url} />
           <p class="lead">
             For up to {created.clients} devices, valid for {created.hours} hours.{' '}
-            <a href={created.url}>Open the link</a>
+            <a href={created.url} target="_blank">
+              Open the link
+            </a>
           </p>
           <p class="caution">Share it only with people you trust: hostile devices can harm a model.</p>
         </>

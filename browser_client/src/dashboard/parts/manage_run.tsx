@@ -1,26 +1,30 @@
 /** The dialog in which an administrator steers an open run. It starts the next round, or ends the run. */
 import type { JSX } from 'preact';
 import { useRef, useState } from 'preact/hooks';
+import { askFirst } from '../../ask_first';
 import { duration } from '../../runs/durations';
 import { currentRound, type RunView } from '../../runs/run_view';
 import { useModel } from '../context';
 import { percent } from '../format';
 import type { OpenRun } from '../model';
 import { useCommands } from '../run/command';
+import { DeleteRun } from '../run/deletion';
 import { wordingOf } from '../wording';
 
+/** The button that opens the dialog, or that deletes a run which has ended. */
 export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
   const dashboard = useModel();
   const dialog = useRef<HTMLDialogElement>(null);
-  if (!dashboard.hasRole('admin') || view.started_at === null || view.finished_at !== null) return null;
+  if (!dashboard.may('administration') || view.started_at === null) return null;
+  if (view.finished_at !== null && dashboard.mayManage) return <DeleteRun run={run} />;
   return (
     <>
       <button type="button" class="quiet" id="steer" onClick={() => dialog.current!.showModal()}>
         Manage run
       </button>
       <dialog ref={dialog} aria-label={`Manage run ${view.run}`}>
-        {dashboard.me!.steers ? <RunCommands run={run} /> : <Unavailable />}
+        {dashboard.mayManage ? <RunCommands run={run} /> : <Unavailable />}
         <form method="dialog">
           <button class="quiet">Close</button>
         </form>
@@ -29,10 +33,16 @@ export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
   );
 }
 
+export const CannotManage = (): JSX.Element => (
+  <>
+    This gateway cannot manage runs, because <code>FEDBUS_GATEWAY_OPERATOR_PASSWORD</code> is not set.
+  </>
+);
+
 const Unavailable = (): JSX.Element => (
   <p>
-    This gateway cannot manage runs, because <code>FEDBUS_GATEWAY_OPERATOR_PASSWORD</code> is not set. Use the commands{' '}
-    <code>fedbus round start</code> and <code>fedbus run cancel</code> instead.
+    <CannotManage /> Use the commands <code>fedbus round start</code>, <code>fedbus run cancel</code> and{' '}
+    <code>fedbus run delete</code> instead.
   </p>
 );
 
@@ -76,13 +86,19 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   const following = nextRound(view);
   // This is the number of the round that can still be requested, or null.
   const next = following === null || following.isRequested ? null : following.round;
-  const send = async (event: Event, path: string, body: unknown): Promise<void> => {
+  const request = async (event: Event): Promise<void> => {
     event.preventDefault();
-    const isAccepted = await commands.send(path, body);
+    const isAccepted = await commands.send('rounds', values);
     if (!isAccepted) return;
     // The values were for this round only.
     setQuorum('');
     setDeadline('');
+  };
+  const end = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    const details = 'An ended run cannot be continued, and its open round is lost. Its events and models are kept.';
+    const isAgreed = await askFirst({ title: `End run ${view.run}?`, details, action: 'End the run' });
+    if (isAgreed) await commands.send('cancel', { reason });
   };
   const values = {
     round: next,
@@ -93,6 +109,8 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   let options = '';
   if (quorum !== '') options += ` --quorum ${Number(quorum)}`;
   if (deadline !== '') options += ` --deadline ${deadline}`;
+  // A later round can be requested only once, so an empty form must not use that up.
+  const isPointless = next !== 1 && options === '';
   return (
     <>
       {response !== null && (
@@ -102,7 +120,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
       )}
       {following?.isRequested && <RequestedRound run={run} round={following.round} />}
       {next !== null && (
-        <form id="next-round" onSubmit={(event) => void send(event, 'rounds', values)}>
+        <form id="next-round" onSubmit={(event) => void request(event)}>
           <h2>Round {next}</h2>
           <p class="lead">
             {next === 1
@@ -134,7 +152,9 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
               />
             </label>
           )}
-          <button type="submit">{next === 1 ? 'Start round 1' : `Apply to round ${next}`}</button>
+          <button type="submit" disabled={commands.isBusy || isPointless}>
+            {next === 1 ? 'Start round 1' : `Apply to round ${next}`}
+          </button>
           <p class="lead">
             <code>
               fedbus round start {view.run} --round {next}
@@ -143,9 +163,9 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
           </p>
         </form>
       )}
-      <form id="end-run" onSubmit={(event) => void send(event, 'cancel', { reason })}>
+      <form id="end-run" onSubmit={(event) => void end(event)}>
         <h2>End the run</h2>
-        <p class="lead">The run is cancelled and clients stop training for it. Its events and models are kept.</p>
+        <p class="lead">The run is cancelled and clients stop training for it. You can then delete it.</p>
         <label>
           Reason
           <input
@@ -156,7 +176,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
             onInput={(event) => setReason(event.currentTarget.value)}
           />
         </label>
-        <button type="submit" class="danger">
+        <button type="submit" class="danger" disabled={commands.isBusy}>
           End run {view.run}
         </button>
       </form>

@@ -59,8 +59,7 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   const isOutdated =
     lastRefresh.current.done < FEWEST_ROUNDS || dashboard.now() - lastRefresh.current.time > REFRESH_MS;
   if (isOutdated) lastRefresh.current = { done, time: dashboard.now() };
-  // The gateway shows users' data only to tokens that may train.
-  const mayAsk = run.feed !== null && dashboard.hasRole('train') && isDue;
+  const mayAsk = run.feed !== null && dashboard.may('photos') && isDue;
   const key = isOver ? 'over' : String(lastRefresh.current.done);
   const keepsPrevious = true;
   const { value, problem } = useLoaded(

@@ -97,6 +97,7 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
         type="button"
         class="icon step"
         aria-label="Previous event"
+        data-repeatable
         disabled={position <= 1}
         onClick={() => seek(position - 1)}
       >
@@ -106,6 +107,7 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
         type="button"
         class="icon step"
         aria-label="Next event"
+        data-repeatable
         disabled={position >= entries.length}
         onClick={() => seek(position + 1)}
       >

@@ -92,7 +92,14 @@ export function usePage<T>(
   // Going back in a replay can remove the rows of the chosen page.
   const page = Math.min(chosen, pages.length - 1);
   const turn = (label: string, arrow: string, to: number): JSX.Element => (
-    <button type="button" class="icon" aria-label={label} disabled={!(to in pages)} onClick={() => setChosen(to)}>
+    <button
+      type="button"
+      class="icon"
+      aria-label={label}
+      data-repeatable
+      disabled={!(to in pages)}
+      onClick={() => setChosen(to)}
+    >
       {arrow}
     </button>
   );

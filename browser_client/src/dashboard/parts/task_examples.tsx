@@ -37,12 +37,11 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
   const { value: loaded, problem } = useLoaded(manifest && assignment.id, () => load(run, assignment, manifest!));
   // This is the index of the example whose augmented copies are shown.
   const [expanded, setExpanded] = useState<number | null>(null);
-  // A gateway gives examples only to tokens that may train.
   if (loaded === null)
     return (
       <NoExamples
         run={name}
-        isForbidden={run.feed !== null && dashboard.me !== null && !dashboard.hasRole('train')}
+        isForbidden={run.feed !== null && dashboard.mayNot('examples')}
         isFromFile={run.feed === null}
         hasLabelList={has.labeller && has.images}
         problem={manifestProblem || problem}

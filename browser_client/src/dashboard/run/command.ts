@@ -1,18 +1,11 @@
 /** Send the commands of administrators to an open run. */
 import { useState } from 'preact/hooks';
-import { GatewayError } from '../../gateway/api';
-import { record, text } from '../../schemas/checks';
+import { commandResult, GatewayError } from '../../gateway/api';
 import { useModel } from '../context';
 import type { OpenRun } from '../model';
 
-/** The gateway confirms a command with a sentence to show. */
-const commandResult = record({ said: text() });
-
 export interface Commands {
-  /**
-   * True if the run is open and shown live from the gateway, the token is an administrator's, and the gateway has the
-   * password for managing runs (`me.steers`).
-   */
+  /** True if the run is open and shown live from the gateway, and this tab may manage runs. */
   readonly isAllowed: boolean;
   readonly isBusy: boolean;
   /** The gateway's response to the last command. */
@@ -46,5 +39,5 @@ export function useCommands({ feed, playback }: OpenRun): Commands {
     }
   };
   const isOpen = feed !== null && playback.isLive && playback.view.finished_at === null;
-  return { isAllowed: isOpen && model.hasRole('admin') && model.me!.steers, isBusy, response, send };
+  return { isAllowed: isOpen && model.mayManage, isBusy, response, send };
 }

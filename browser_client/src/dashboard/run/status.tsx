@@ -57,7 +57,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
                   In a terminal: <code>fedbus client --native 1</code>
                 </>
               )}
-              {failed && (
+              {failed && !dashboard.mayNot('activity') && (
                 <Link to={{ view: 'round', run: name, round: failed.round }}>Details of round {failed.round}</Link>
               )}
             </p>
@@ -65,7 +65,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
         </div>
         {isNow && (
           <div class="tools">
-            {offersPhoto && tone !== 'failed' && (
+            {offersPhoto && dashboard.may('inputs') && tone !== 'failed' && (
               <Link class="button quiet" to={{ view: 'own', first: name }}>
                 Try a photo
               </Link>
@@ -105,14 +105,14 @@ function RunHeading({ run, status, isPoor }: { run: OpenRun; status: string; isP
   );
 }
 
-/** Show the button for the suggested next step, if the token's role allows that step. */
+/** Show the button for the suggested next step, if the token allows that step. */
 function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): ComponentChildren {
   const dashboard = useModel();
   const { view } = run.playback;
   switch (step) {
     case 'add-device':
       return (
-        dashboard.hasRole('train') && (
+        dashboard.may('tasks') && (
           <Link class="button" to={{ view: 'train' }}>
             {dashboard.tab?.participation?.view.paused ? 'Continue in this tab' : 'Train in this tab'}
           </Link>
@@ -121,17 +121,17 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
     case 'start':
       return <StartButton run={run} />;
     case 'embed':
-      return <Jump to="embed">Get the code</Jump>;
+      return dashboard.may('administration') && <Jump to="embed">Get the code</Jump>;
     case 'see-rounds':
-      return <Jump to="rounds">Review the rounds</Jump>;
+      return dashboard.may('activity') && <Jump to="rounds">Review the rounds</Jump>;
     case 'see-sites':
-      return <Jump to="sites">Show the sites</Jump>;
+      return dashboard.may('activity') && <Jump to="sites">Show the sites</Jump>;
     case 'see-helpers':
       return <Jump to="privacy">Show the helpers</Jump>;
     case 'download':
       return <ModelDownload run={run} />;
     case 'try-again':
-      if (!dashboard.hasRole('admin') || !hasForm(view.has)) return null;
+      if (!dashboard.mayManage || !hasForm(view.has)) return null;
       return (
         <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>
           Start again

@@ -3,7 +3,7 @@
  * is itself a round. runs/model_choice.ts has the rules.
  */
 import type { JSX } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { askFirst } from '../../ask_first';
 import type { RoundView } from '../../runs/round_view';
 import type { RunView } from '../../runs/run_view';
 import { modelsWithRemovedAnswers } from '../../runs/way_back';
@@ -13,7 +13,8 @@ import { Chip } from '../parts/elements';
 import { modelName, roundName } from '../run_texts';
 import type { Commands } from './command';
 
-const removalText = ({ rounds, visitors }: Removal): string => shortList([...rounds.map(roundName), ...visitors], 2);
+const removalText = ({ rounds = [], visitors = [] }: Partial<Removal>): string =>
+  shortList([...rounds.map(roundName), ...visitors], 2);
 
 /** Marks that say what has become of a round's model, and what the round has undone. */
 export function RoundMarks({ view, round: { round } }: { view: RunView; round: RoundView }): JSX.Element {
@@ -50,29 +51,23 @@ export function RoundUndo(props: { view: RunView; round: RoundView; commands: Co
   );
 }
 
-/** A button that gives pages the model of a round. It asks first if that could do harm. */
+/** A button that gives pages the model of a round. */
 export function UseModel(props: { view: RunView; round: number; commands: Commands; children: string }): JSX.Element {
   const { view, round, commands, children } = props;
-  const [doubts, setDoubts] = useState<readonly string[]>([]);
-  const use = (): void => void commands.send('back', { round });
-  const useOrAsk = (): void => {
-    const found = doubtsAbout(view, round);
-    if (found.length === 0) use();
-    else setDoubts(found);
+  const effect = `Pages get ${modelName(round)}, and learning goes on from it. This drops the open round.`;
+  const use = async (): Promise<void> => {
+    const doubts = doubtsAbout(view, round);
+    const isAgreed = await askFirst({
+      title: `Give pages ${modelName(round)}?`,
+      details: [...doubts, effect].join(' '),
+      action: doubts.length > 0 ? 'Use it anyway' : 'Use it',
+    });
+    if (isAgreed) await commands.send('back', { round });
   };
   return (
-    <>
-      <button
-        type="button"
-        class="mini"
-        title={`Pages get ${roundName(round)}, and learning goes on from it. This drops the open round.`}
-        disabled={commands.isBusy}
-        onClick={useOrAsk}
-      >
-        {children}
-      </button>
-      {doubts.length > 0 && <UseAnyway round={round} doubts={doubts} onUse={use} onClose={() => setDoubts([])} />}
-    </>
+    <button type="button" class="mini" title={effect} disabled={commands.isBusy} onClick={() => void use()}>
+      {children}
+    </button>
   );
 }
 
@@ -90,43 +85,16 @@ function doubtsAbout(view: RunView, round: number): string[] {
   return doubts;
 }
 
-interface UseAnywayProps {
-  readonly round: number;
-  readonly doubts: readonly string[];
-  readonly onUse: () => void;
-  readonly onClose: () => void;
-}
-
-function UseAnyway({ round, doubts, onUse, onClose }: UseAnywayProps): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null);
-  useEffect(() => dialog.current!.showModal(), []);
-  const question = `Give pages ${modelName(round)}?`;
-  return (
-    <dialog ref={dialog} aria-label={question} onClose={onClose}>
-      <form method="dialog">
-        <h2>{question}</h2>
-        <p>{doubts.join(' ')}</p>
-        <div class="tools">
-          <button class="quiet">Cancel</button>
-          <button class="danger" onClick={onUse}>
-            Use it anyway
-          </button>
-        </div>
-      </form>
-    </dialog>
-  );
-}
+const TAKING_OUT = 'This makes a model without these labels. To get them back, use the model before it.';
 
 /** A button that takes the answers of some rounds or visitors out of the model. */
 export function TakeOut({ part, commands }: { part: Partial<Removal>; commands: Commands }): JSX.Element {
+  const takeOut = async (): Promise<void> => {
+    const title = `Take out the labels of ${removalText(part)}?`;
+    if (await askFirst({ title, details: TAKING_OUT, action: 'Take them out' })) await commands.send('removals', part);
+  };
   return (
-    <button
-      type="button"
-      class="mini"
-      title="Make a model without these labels. To get them back, use the model before it."
-      disabled={commands.isBusy}
-      onClick={() => void commands.send('removals', part)}
-    >
+    <button type="button" class="mini" title={TAKING_OUT} disabled={commands.isBusy} onClick={() => void takeOut()}>
       Take out
     </button>
   );

@@ -12,8 +12,7 @@ export function StudyPaper({ run, digest }: { run: OpenRun; digest: string }): J
   const dashboard = useModel();
   const name = run.playback.view.run;
   const [attempt, setAttempt] = useState(0);
-  // The gateway serves no files for a recording, nor to a token for one run that may be public.
-  const isServed = run.feed !== null && (dashboard.me?.run === null || dashboard.isViewer);
+  const isServed = run.feed !== null && dashboard.may('report');
   const loaded = useLoaded(isServed ? `${name} ${digest} ${attempt}` : null, async () => {
     const file = await dashboard.api!.file(`runs/${name}/report.html`);
     return { file, page: await file.text() };

@@ -3,6 +3,7 @@ import '../style.css';
 import './kept.css';
 import { Fragment, type JSX, render } from 'preact';
 import { useRef, useState } from 'preact/hooks';
+import { ignoreSecondClicks } from '../../double_clicks';
 import { messageOf } from '../../training/engine';
 import type { Guess } from '../../training/logits';
 import { Bars, PhotoButton } from '../bars';
@@ -78,6 +79,7 @@ function show(content: JSX.Element): void {
   );
 }
 
+ignoreSecondClicks(document);
 show(<p role="status">The model is starting …</p>);
 openKeptModel().then(
   (model) => show(<Trial model={model} />),

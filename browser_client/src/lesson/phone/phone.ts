@@ -198,9 +198,11 @@ export class Phone {
     this.#changed();
   }
 
-  remove(photo: Photo): void {
+  remove({ jpeg }: Photo): void {
+    if (this.#isOver) return;
     this.notice = null;
-    this.#keep(this.photos.filter((other) => other !== photo));
+    // A corrected name of its thing replaces the photo's object, but not its file.
+    this.#keep(this.photos.filter((other) => other.jpeg !== jpeg));
     this.#changed();
   }
 

@@ -4,12 +4,14 @@
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { askFirst } from '../../ask_first';
 import { byteSize, capital, quantity } from '../../dashboard/format';
 import { MAX_PHOTOS, type PhoneView, STEPS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { CRASHED } from '../../training/choice';
 import { forgetCrashes } from '../../training/crashes';
 import { Bars, PhotoButton, Picture } from '../bars';
 import type { Phone } from './phone';
+import type { Photo } from './storage';
 
 interface Props {
   readonly phone: Phone;
@@ -27,6 +29,18 @@ const BAR_OF_DOWNLOAD = 0.85;
 function tryAgain(): void {
   forgetCrashes();
   location.reload();
+}
+
+async function leave(phone: Phone): Promise<void> {
+  const details = 'You also leave the lesson. If it still goes on, you must join again and take new photos.';
+  const isAgreed = await askFirst({ title: 'Delete your photos?', details, action: 'Delete them' });
+  // The lesson may have ended meanwhile.
+  if (isAgreed && phone.deleted === null) phone.end();
+}
+
+async function remove(phone: Phone, photo: Photo, name: string): Promise<void> {
+  const details = <Picture photo={photo.jpeg} name={name} side={128} />;
+  if (await askFirst({ title: 'Remove this photo?', details, action: 'Remove it' })) phone.remove(photo);
 }
 
 /** The whole page of a phone that has joined the lesson. */
@@ -50,7 +64,7 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
             <p>No connection to the laptop. Are you in the right Wi-Fi?</p>
             <details>
               <summary>Is the lesson over?</summary>
-              <button onClick={() => phone.end()}>Delete my photos</button>
+              <button onClick={() => void leave(phone)}>Delete my photos</button>
             </details>
           </section>
         )}
@@ -172,7 +186,7 @@ function Thing({ phone, view, thing, thingIndex }: Props & { thing: string; thin
                   {isRight ? '✓' : '✗'}
                 </span>
               )}
-              <button aria-label={`Remove ${name}`} onClick={() => phone.remove(photo)}>
+              <button aria-label={`Remove ${name}`} onClick={() => void remove(phone, photo, name)}>
                 <span>×</span>
               </button>
             </li>

@@ -5,11 +5,6 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 interface DialogProps {
   readonly label: string;
   readonly title: string;
-  readonly class?: string;
-  /** The label of the button that closes the dialog. */
-  readonly close?: string;
-  /** A further button beside the one that closes the dialog. */
-  readonly action?: JSX.Element;
   readonly children: ComponentChildren;
 }
 
@@ -20,7 +15,7 @@ export function DialogButton(props: DialogProps): JSX.Element {
   useEffect(() => dialog.current?.showModal(), [isOpen]);
   return (
     <>
-      <button type="button" class={props.class ?? 'quiet'} onClick={() => setOpen(true)}>
+      <button type="button" class="quiet" onClick={() => setOpen(true)}>
         {props.label}
       </button>
       {isOpen && (
@@ -29,9 +24,8 @@ export function DialogButton(props: DialogProps): JSX.Element {
           {props.children}
           <div class="buttons">
             <button type="button" class="quiet" onClick={() => dialog.current!.close()}>
-              {props.close ?? 'Close'}
+              Close
             </button>
-            {props.action}
           </div>
         </dialog>
       )}

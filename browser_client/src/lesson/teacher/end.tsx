@@ -1,12 +1,11 @@
 /** The teacher's screens at the end of a lesson. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { askFirst } from '../../ask_first';
 import { byteSize, counted, quantity } from '../../dashboard/format';
-import { Problem } from '../../dashboard/parts/elements';
 import { GatewayError, readResponse } from '../../gateway/responses';
 import { anything } from '../../schemas/checks';
 import type { Deleted } from '../../schemas/generated/lesson';
-import { DialogButton } from './dialog_button';
 import { type Lesson, Screen } from './screen';
 import { damageOf } from './story';
 
@@ -67,7 +66,6 @@ export function EndButtons({
   api,
   attempt,
   send,
-  problem,
   onEnded,
 }: Lesson & { onEnded: () => void }): JSX.Element {
   const [kept, setKept] = useState<'no' | 'saving' | 'yes'>('no');
@@ -80,27 +78,8 @@ export function EndButtons({
     setKept(isSaved ? 'yes' : 'no');
   };
   const end = async (): Promise<void> => {
-    if (await send({ type: 'end' })) onEnded();
-  };
-  return (
-    <>
-      <p class="soft" role="status">
-        {kept === 'yes' ? `Look for ${MODEL_FILE} in your downloads.` : advice}
-      </p>
-      <button type="button" class="quiet" disabled={kept === 'saving'} onClick={() => void keep()}>
-        Keep the model
-      </button>
-      <DialogButton
-        label="End the lesson and delete everything"
-        class="next"
-        title="Delete everything?"
-        close="Not yet"
-        action={
-          <button type="button" class="danger" onClick={() => void end()}>
-            Delete everything
-          </button>
-        }
-      >
+    const details = (
+      <>
         <ul>
           <li>
             <b>On this laptop:</b> the model, {quantity(view.updates, 'changes')},{' '}
@@ -115,8 +94,22 @@ export function EndButtons({
           Photos in a phone’s own gallery stay.{' '}
           {kept === 'yes' ? `So does ${MODEL_FILE}.` : 'To use the model later, keep it first.'}
         </p>
-        <Problem>{problem}</Problem>
-      </DialogButton>
+      </>
+    );
+    const isAgreed = await askFirst({ title: 'Delete everything?', details, action: 'Delete everything' });
+    if (isAgreed && (await send({ type: 'end' }))) onEnded();
+  };
+  return (
+    <>
+      <p class="soft" role="status">
+        {kept === 'yes' ? `Look for ${MODEL_FILE} in your downloads.` : advice}
+      </p>
+      <button type="button" class="quiet" disabled={kept === 'saving'} onClick={() => void keep()}>
+        Keep the model
+      </button>
+      <button type="button" class="next" onClick={() => void end()}>
+        End the lesson and delete everything
+      </button>
     </>
   );
 }

@@ -1,16 +1,23 @@
 /** The teacher's screens that open a lesson, from naming the things until the phones have joined. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { askFirst } from '../../ask_first';
 import { quantity } from '../../dashboard/format';
 import { QrCode } from '../../dashboard/parts/qr_code';
 import { FEWEST_THINGS, MAX_THING_NAME, MOST_THINGS } from '../../schemas/generated/lesson';
 import { DialogButton } from './dialog_button';
 import { type Lesson, Screen } from './screen';
-import { problemWith } from './things';
+import { isRenaming, problemWith } from './things';
 
 const ADDRESS_KEY = 'fedbus.lesson.address';
 /** More phones than this get smaller names, so that a whole class fits on the projector. */
 const MANY_PHONES = 12;
+
+const STARTING_AGAIN = {
+  title: 'Start again with other things?',
+  details: 'This deletes your test photos and what the model has learned. Pupils may have to take photos again.',
+  action: 'Start again',
+};
 
 const Unreachable = (): JSX.Element => (
   <p class="advice">
@@ -30,6 +37,7 @@ export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => 
     const found = problemWith(things);
     setMistake(found);
     if (found !== '') return;
+    if (isCorrecting && !isRenaming(view.things, things) && !(await askFirst(STARTING_AGAIN))) return;
     if (await send({ type: 'open', things })) onDone();
   };
   const rename = (renamed: number, name: string): void => {

@@ -23,6 +23,7 @@ import './style.css';
 const TOKEN_KEY = 'fedbus.lesson.teacher';
 const UNREACHABLE_TEXT =
   'The lesson does not answer. Is “fedbus lesson” still running on this laptop? This page keeps trying.';
+const NO_ANSWER_TEXT = 'The lesson did not answer. If nothing changes, try again.';
 const SCREENS = { join: Join, photos: Photos, train: Training, try: Try, cheat: Training, end: End };
 
 export function start(root: HTMLElement): void {
@@ -91,7 +92,7 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
       return true;
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
-      setRefusal(error.code === 'unreachable' ? 'That did not reach the lesson. Try again.' : sentenceOf(error));
+      setRefusal(error.code === 'unreachable' ? NO_ANSWER_TEXT : sentenceOf(error));
       return false;
     }
   };
@@ -126,10 +127,7 @@ function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JS
       class={label === next?.label ? 'next' : 'quiet'}
       // Unlike `disabled`, this keeps the keyboard's focus on the button during a round.
       aria-disabled={orders.length === 0}
-      // The second click of a double click would hit the button that has taken this place.
-      onClick={({ detail: clicks }) => {
-        if (clicks < 2) void send(...orders);
-      }}
+      onClick={() => void send(...orders)}
     >
       {label}
     </button>

@@ -3,6 +3,7 @@
  * `view.things`.
  */
 import type { JSX } from 'preact';
+import { askFirst } from '../../ask_first';
 import { shortList } from '../../dashboard/format';
 import { FileButton, Problem } from '../../dashboard/parts/elements';
 import { GatewayError } from '../../gateway/responses';
@@ -24,6 +25,10 @@ export function TestPhotos({ view, api, attempt, send, problem }: Lesson): JSX.E
     if (unread.length > 0)
       throw new GatewayError('photo', `This browser cannot read ${shortList(unread, 2)}. Choose JPEG or PNG files.`);
   };
+  const remove = async (photo: string, name: string): Promise<void> => {
+    const question = { title: `Remove ${name}?`, details: 'The laptop deletes its copy.', action: 'Remove it' };
+    if (await askFirst(question)) await send({ type: 'remove', photo });
+  };
   return (
     <DialogButton label="Test photos" title="Test photos (optional)">
       <p>
@@ -44,7 +49,7 @@ export function TestPhotos({ view, api, attempt, send, problem }: Lesson): JSX.E
                 key={id}
                 type="button"
                 aria-label={`Remove photo ${index + 1} of ${name}`}
-                onClick={() => void send({ type: 'remove', photo: id })}
+                onClick={() => void remove(id, `photo ${index + 1} of ${name}`)}
               >
                 <img src={`lesson/photos/${id}`} alt="" />
               </button>

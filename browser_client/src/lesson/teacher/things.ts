@@ -14,3 +14,7 @@ export function strangerTo(things: readonly string[]): string {
   const stranger = ['spoon', 'shoe', 'key', 'book', 'chair', 'window'].find((name) => !names.includes(name));
   return stranger === undefined ? 'something else' : `a ${stranger}`;
 }
+
+/** Return whether only names are corrected, which keeps the model. The twin of `Classroom.is_renaming`. */
+export const isRenaming = (before: readonly string[], after: readonly string[]): boolean =>
+  before.length === after.length && after.every((name, index) => name === before[index] || !before.includes(name));

@@ -49,7 +49,9 @@ export const FIELD_CHOICES = {
 export const UploadEntry = record({
   id: text(/^[0-9a-f]{16}$/),
   name: text(),
+  files: integer(0),
   size: integer(0),
+  runs: withDefault(list(text()), []),
   options: withDefault(named(listOr(list(text()), scalar)), {}),
 });
 export type UploadEntry = Checked<typeof UploadEntry>;

@@ -136,10 +136,10 @@ async def check_deletion(bus: Bus, run: str) -> None:
     await check_erasable(bus.connection)
 
 
-async def delete_run(bus: Bus, run: str, progress: Progress) -> Erased:
-    """Erase the events of a finished run, and the objects that no other run uses."""
+async def delete_run(bus: Bus, run: str, progress: Progress, *, by: str = "") -> Erased:
+    """Erase the events of a finished run, and the objects that no other run uses. ``by`` defaults to the local user."""
     if not await is_deleted(bus, run):
-        await record_deletion(bus, run)
+        await record_deletion(bus, run, by)
         await bus.publish((await read_lineage(bus)).record_of_deletion(run))
     eraser = await _eraser(bus, f"the run {run} was deleted", progress)
     await eraser.survey()
