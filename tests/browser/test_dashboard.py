@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import re
 import shlex
 from collections.abc import AsyncIterator, Sequence
@@ -298,6 +299,7 @@ async def test_a_recording_dropped_on_the_dashboard_is_shown(chromium: Browser, 
 async def test_compared_runs_are_shown_with_their_differences(page: Page) -> None:
     await expect(page.locator("h1")).to_have_text("Compare runs")
     await expect(page.locator("#differences")).to_contain_text("All settings are the same.")
+    await expect(page.locator(".banner", has_text="scored")).to_have_count(0)
     await expect(page.locator("#results thead")).to_contain_text("other")
     await expect(page.locator("#results tbody")).to_contain_text(re.compile("round 4.*83.5%"))
     await go(page, f"runs/{RUN}")
@@ -323,6 +325,25 @@ async def test_a_comparison_leaves_out_the_scores_of_an_untrained_head(chromium:
         rows = page.locator("#by-class tbody tr")
         await expect(rows.filter(has_text="cat").locator("td")).to_have_text(["0 → 3 of 3", "3 of 3"])
         await expect(rows.filter(has_text="dog").locator("td")).to_have_text(["50% −50", "50%"])
+
+
+async def test_a_comparison_rounds_like_a_run_and_warns_of_other_data(chromium: Browser, viewer: Path) -> None:
+    stream, details = a_run(rounds=1)
+    base = {"per_class": [0.846, 1.0], "confusion": [[423, 77], [0, 500]]}
+    updated = {"per_class": [0.634, 1.0], "confusion": [[317, 183], [0, 500]]}
+    scores = {"classes": ["cat", "dog"], "base": base, "updated": updated}
+    details = {digest: content | scores for digest, content in details.items()}
+    first = recording_of(stream, details, "first")
+    other = gzip.decompress(recording_of(stream, details, "other"))
+    on_fewer = re.sub(rb'"images":\d+,"base"', b'"images":7,"base"', other)
+    path = viewer.with_name("data.html")
+    path.write_text(render_html(viewer.read_text(), "data", [first, gzip.compress(on_fewer)]))
+    async with await chromium.new_page() as page:
+        await page.goto(f"{path.as_uri()}#/compare/first/other")
+        await expect(page.locator(".banner")).to_contain_text("were scored on different test examples")
+        await expect(page.locator("#by-class tr", has_text="cat").locator("td").first).to_have_text("63% −22")
+        await go(page, "runs/first")
+        await expect(page.locator("#classes tr", has_text="cat").locator("td")).to_have_text(["85% → 63%", "−22"])
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])

@@ -366,4 +366,7 @@ async def test_rows_of_a_table_are_typed_read_from_a_file_and_trained_on(
         await expect(page.locator("table.rows thead")).to_have_text("illpredictionpay|monthjobsincesmoker")
         await expect(page.locator("table.rows tbody tr").first).to_contain_text(re.compile(r"20(15|19|23)-\d\d-\d\d"))
         assert await problems_of(page) == []
+        await page.evaluate("location.hash = '#/runs/people'")
+        await page.get_by_role("link", name="Try a row").click()
+        await expect(page.locator("#own")).to_contain_text("The predictions come from the model of round")
         await page.close()

@@ -227,6 +227,9 @@ async def test_the_buttons_start_and_pause_training(system: System, context: Bro
         done = await completed.text_content()
         assert done is not None
         assert 1 <= int(done) < MANY
+        await page.evaluate("location.hash = '#/runs/run-a'")
+        await expect(page.locator("#run-status h2")).to_have_text("Waiting for a device", timeout=WAIT_MS)
+        await page.get_by_role("link", name="Continue in this tab").click()
         await page.click("#start")
         events = await system.events_until("run-a", RunFinished)
         assert sum(isinstance(event, UpdateSubmitted) for event in events) == MANY

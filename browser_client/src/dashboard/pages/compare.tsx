@@ -17,7 +17,7 @@ import { ByRun, type Compared, MAX_RUNS, titleAmong } from '../compare/by_run';
 import { OtherData } from '../compare/other_data';
 import { Results } from '../compare/results';
 import { useModel } from '../context';
-import { capital, NONE, percent, toDecimals } from '../format';
+import { capital, NONE, percent } from '../format';
 import { metricBy, metricIn, sharedName, sharedText } from '../metric';
 import { isMissing } from '../model';
 import { type Curve, LineChart } from '../parts/charts';
@@ -169,7 +169,7 @@ function Comparison({ names, runs }: Compared): JSX.Element {
             <LineChart
               title={`Loss by ${axis}`}
               xLabel={axis}
-              format={(value) => toDecimals(value, 2)}
+              format={metricBy('loss', DEFAULT_KIND).text}
               curves={loss}
               includes={views.flatMap((view) => rangeOfChance(view, 'loss'))}
             />

@@ -16,6 +16,7 @@ import { ReplayButton } from '../parts/scrubber';
 import { useConnections } from '../parts/site_connections';
 import { useCommands } from './command';
 import { type Situation, situationOf } from './situation';
+import { TryLink } from './try_link';
 
 export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   const dashboard = useModel();
@@ -35,8 +36,8 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   const failed = [...view.rounds.values()].find((round) => round.failed && !round.isDropped);
   const needsDevice = step === 'add-device';
   const status = needsDevice ? 'waiting' : view.status;
-  // The page that tries a photo supports only runs whose examples are on the server, which `has.labels` tells.
-  const offersPhoto = view.has.images && view.has.labels && (tone === 'working' || view.finished_at !== null);
+  // The page that tries a model supports only runs whose examples are on the server, which `has.labels` tells.
+  const canBeTried = view.has.labels && (tone === 'working' || view.finished_at !== null) && tone !== 'failed';
   return (
     <>
       <RunHeading run={run} status={obstacles.some(isFault) ? 'held up' : status} isPoor={tone === 'poor'} />
@@ -65,11 +66,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
         </div>
         {isNow && (
           <div class="tools">
-            {offersPhoto && dashboard.may('inputs') && tone !== 'failed' && (
-              <Link class="button quiet" to={{ view: 'own', first: name }}>
-                Try a photo
-              </Link>
-            )}
+            {canBeTried && dashboard.may('inputs') && <TryLink run={run} />}
             <NextStep run={run} step={step} />
           </div>
         )}
