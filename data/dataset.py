@@ -23,9 +23,8 @@ from pydantic import ConfigDict, Field, ValidationError, model_validator
 from safetensors.numpy import save
 
 from fedbus.bus.process.digests import sha256_of
-from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.large_files import IN_MEMORY_BYTES, mapped_path
-from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.outputs import Output, together, write_unlisted
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading
@@ -43,7 +42,12 @@ SCHEMA_NAME = "schema.json"
 """Schema of a table, which people can read and edit. Programs read it in the manifest."""
 JOURNAL_NAME = "manifest.partial.json"
 """Manifest of the images written so far by a preparation (`fedbus.data.images.writing`) that has not finished."""
-DATASETS = Output("dataset", signature=r'\{\s*"version":\s*\d+,\s*"name":')
+DATASETS = Output(
+    "dataset",
+    signature=r'\{\s*"version":\s*\d+,\s*"name":',
+    last=(MANIFEST_NAME,),
+    recognises=lambda path: _is_unedited_schema(path),
+)
 _PARTS = Output("examples", signature=r'.{8}\{"(images|vectors|tokens)":')
 """They need no receipt, because the manifest has their digests."""
 PART_BYTES = 64 * 1024 * 1024
@@ -385,8 +389,7 @@ def write_dataset(
 ) -> DatasetManifest:
     """Write a dataset folder with examples [n, ...], and return its manifest.
 
-    `header` is a manifest without entries and files. An existing dataset is removed first. The manifest is written
-    last, so an interrupted call leaves no dataset that looks complete.
+    `header` is a manifest without entries and files. The new dataset replaces an existing one as a whole.
 
     The schema of a table is also written as `schema.json`.
 
@@ -400,20 +403,19 @@ def write_dataset(
             f"the {form.name} are {examples.dtype} {examples.shape}, which does not match {len(entries)} {form}"
         )
     if header.table is not None:
-        _recognise_schema(directory)
         DATASETS.check(directory / SCHEMA_NAME)
-    directory.mkdir(parents=True, exist_ok=True)
-    remove_dataset(directory)
-    if (directory / MANIFEST_NAME).exists():
-        raise DatasetError(
-            f"{directory / MANIFEST_NAME} exists and does not belong to a dataset", hint="write to another folder"
-        )
-    step = max(1, PART_BYTES // form.nbytes)
-    parts = _write_parts(directory, (examples[first : first + step] for first in range(0, len(examples), step)))
-    manifest = DatasetManifest.model_validate({**dict(header), "entries": entries, "parts": parts})
-    if manifest.table is not None:
-        DATASETS.write(directory / SCHEMA_NAME, schema_file(manifest.table, manifest.scaling).to_json())
-    write_manifest(directory / MANIFEST_NAME, manifest)
+    with together(directory) as change:
+        remove_dataset(directory)
+        if (directory / MANIFEST_NAME).exists() and not change.removes(directory / MANIFEST_NAME):
+            raise DatasetError(
+                f"{directory / MANIFEST_NAME} exists and does not belong to a dataset", hint="write to another folder"
+            )
+        step = max(1, PART_BYTES // form.nbytes)
+        parts = _write_parts(directory, (examples[first : first + step] for first in range(0, len(examples), step)))
+        manifest = DatasetManifest.model_validate({**dict(header), "entries": entries, "parts": parts})
+        if manifest.table is not None:
+            DATASETS.write(directory / SCHEMA_NAME, schema_file(manifest.table, manifest.scaling).to_json())
+        write_manifest(directory / MANIFEST_NAME, manifest)
     return manifest
 
 
@@ -425,33 +427,34 @@ def check_dataset_outputs(directory: Path) -> None:
 def remove_dataset(directory: Path) -> bool:
     """Remove the files of a complete or incomplete dataset, and return whether there was one. Keep other files.
 
-    The manifest is removed first, so no reader finds a manifest without its files. Raises OutputTakenError if the
-    manifest or the schema has been edited.
+    Raises OutputTakenError if the manifest or the schema has been edited.
     """
     manifests = {}
     for path in (directory / MANIFEST_NAME, directory / JOURNAL_NAME):
         with contextlib.suppress(DatasetError):
             manifests[path] = read_manifest(path)
+    if not manifests:
+        return False
     descriptions = [*manifests]
     if any(manifest.table is not None for manifest in manifests.values()):
-        _recognise_schema(directory)
         descriptions.append(directory / SCHEMA_NAME)
-    DATASETS.remove(*descriptions)
-    for manifest in manifests.values():
-        for part in manifest.parts:
-            (directory / part.path).unlink(missing_ok=True)
-    return bool(manifests)
+    with together(directory) as change:
+        DATASETS.remove(*descriptions)
+        for manifest in manifests.values():
+            for part in manifest.parts:
+                change.remove(directory, part.path, None)
+    return True
 
 
-def _recognise_schema(directory: Path) -> None:
-    """Adopt the schema of a dataset that has no receipt, if the manifest shows that it is unedited."""
-    path = directory / SCHEMA_NAME
-    if not path.is_file() or path in DATASETS.written_in(directory):
-        return
-    with contextlib.suppress(DatasetError):
-        manifest = read_manifest(directory / MANIFEST_NAME)
-        if manifest.table is not None and path.read_bytes() == schema_file(manifest.table, manifest.scaling).to_json():
-            DATASETS.adopt(path)
+def _is_unedited_schema(path: Path) -> bool:
+    """Return whether a file is the schema of the manifest beside it. People copy datasets without their receipt."""
+    if path.name != SCHEMA_NAME:
+        return False
+    try:
+        manifest = read_manifest(path.with_name(MANIFEST_NAME))
+    except DatasetError:
+        return False
+    return manifest.table is not None and path.read_bytes() == schema_file(manifest.table, manifest.scaling).to_json()
 
 
 def _write_parts(directory: Path, blocks: Iterable[NDArray[Any]], *, number: int = 0) -> tuple[DatasetPart, ...]:
@@ -469,8 +472,11 @@ def write_part(directory: Path, number: int, first: int, examples: NDArray[Any])
     name = form_name(examples)
     content = save({name: np.ascontiguousarray(examples)})
     path = f"{name}-{number:05d}.safetensors"
-    _PARTS.check(directory / path)
-    write_atomically(directory / path, content)
+    with together(directory) as change:
+        # A file of the dataset that is being replaced may be damaged.
+        if not change.removes(directory / path):
+            _PARTS.check(directory / path)
+        write_unlisted(directory / path, content)
     return DatasetPart(path=path, first=first, count=len(examples), sha256=hashlib.sha256(content).hexdigest())
 
 

@@ -92,7 +92,7 @@ def write_images(out: Path) -> list[Path]:
             png = io.BytesIO()
             Image.fromarray(image[:, :, 0]).save(png, "PNG")
             files[folder / str(entry.label) / f"{entry.id}.png"] = png.getvalue()
-    Output("sample").create(files)
+    Output("sample").create(out, files)
     return folders
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -21,10 +19,8 @@ from fedbus.artifacts.manifest import (
     ArtifactManifest,
 )
 from fedbus.bus.process.digests import cached_sha256_of, sha256_of
-from fedbus.bus.process.file_locks import try_lock
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.outputs import Output, OutputTakenError
-from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.process.folder_locks import moving_into
+from fedbus.bus.process.outputs import Output
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import TOKENIZER_NAME
@@ -61,12 +57,19 @@ The two `exact_` files exist only when the backbone is stored as float16 or int8
 build's checks and for exports of the trained model.
 The `half_` files compute in float16. The `_model` files and the checkpoints are for onnxruntime's training build.
 """
-ARTIFACTS = Output("artifacts", signature=r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":')
-"""Only the manifest is in the receipt, because it has the digests of the other files."""
-_PROGRESS_NAME = "build.partial.json"
-"""Name of a file that exists while a new build is moved into place. It lists the files of this build and the last."""
-_LOCK_WAIT_S = 60
-"""Longest wait for other builds to move their files into place, which takes milliseconds."""
+
+
+def _is_in_manifest(path: Path) -> bool:
+    """Return whether a file is as its manifest describes it. People copy artifacts without their receipt."""
+    return _listed_in(path.with_name(MANIFEST_NAME)).get(path.name) == cached_sha256_of(path)
+
+
+ARTIFACTS = Output(
+    "artifacts",
+    signature=r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":',
+    last=(MANIFEST_NAME,),
+    recognises=_is_in_manifest,
+)
 
 
 def path_of(directory: Path, role: str) -> Path:
@@ -94,8 +97,8 @@ def write_manifest(directory: Path, manifest: ArtifactManifest) -> None:
 def check_artifact_outputs(directory: Path) -> None:
     """Raise OutputTakenError for a foreign or an edited file now, and not only after a build of several minutes."""
     if directory.is_dir():
-        with _locked(directory):
-            _built_files(directory)
+        with moving_into(directory):
+            ARTIFACTS.check(directory / MANIFEST_NAME, *_possible_files(directory))
 
 
 def remove_damaged_files(directory: Path) -> None:
@@ -112,14 +115,9 @@ def staging(directory: Path) -> Iterator[Path]:
     write to the same target, it contains the one that ended last.
 
     Raises:
-        ExportError: the target contains a dataset, cannot be created, or stays locked by another build.
+        ExportError: the target contains a dataset.
         OutputTakenError: the target has a foreign or an edited file with the name of an artifact file.
     """
-    new = not directory.exists()
-    try:
-        directory.mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        raise ExportError(f"cannot write artifacts to {directory}: {error}", hint="name another folder") from error
     # A dataset also has a `manifest.json`, or a journal if its preparation has not finished. `read_manifest` reads only
     # those of datasets, so a DatasetError means that the folder is safe to use.
     for name in (MANIFEST_NAME, JOURNAL_NAME):
@@ -129,51 +127,16 @@ def staging(directory: Path) -> Iterator[Path]:
                 f"{directory} contains a dataset, which the artifacts would replace", hint="name another folder"
             )
     check_artifact_outputs(directory)
-    try:
-        with temporary_folder("build", directory) as temporary:
-            # The temporary folder itself is locked, so it could not be the target of an inner `staging`.
-            staged = temporary / "files"
-            staged.mkdir()
-            yield staged
-            with _locked(directory):
-                _exchange(staged, directory, _built_files(directory))
-    finally:
-        if new:
-            # This removes the folder only when it is empty, as after a failed build.
-            with suppress(OSError):
-                directory.rmdir()
+    with ARTIFACTS.staging(directory, outdated=_possible_files(directory)) as staged:
+        yield staged
+        # A build also writes files for its own checks.
+        wanted = {staged / MANIFEST_NAME, *_possible_files(staged)}
+        for path in set(filter(Path.is_file, staged.rglob("*"))) - wanted:
+            path.unlink()
 
 
-@contextmanager
-def _locked(directory: Path) -> Iterator[None]:
-    """Let only one build at a time read or exchange the files of a folder."""
-    handle = os.open(directory, os.O_RDONLY)
-    deadline = time.monotonic() + _LOCK_WAIT_S
-    try:
-        while not try_lock(handle):
-            if time.monotonic() > deadline:
-                raise ExportError(
-                    f"another build has locked {directory} for {_LOCK_WAIT_S} s", hint="end it, or name another folder"
-                )
-            time.sleep(0.01)
-        yield
-    finally:
-        os.close(handle)
-
-
-def _built_files(directory: Path) -> set[str]:
-    """Return the names of the files that earlier builds wrote into a folder.
-
-    Raises OutputTakenError when a foreign or an edited file has the name of an artifact file.
-    """
-    ARTIFACTS.check(directory / MANIFEST_NAME)
-    unfinished = set(_listed_in(directory / _PROGRESS_NAME))
-    changed = [name for name in _changed_files(directory) if name not in unfinished]
-    if changed:
-        raise OutputTakenError(f"{directory / changed[0]} has been changed since fedbus wrote it")
-    built = {*_listed_in(directory / MANIFEST_NAME), *unfinished}
-    ARTIFACTS.check(*(directory / name for name, _ in FILES.values() if name not in built))
-    return built
+def _possible_files(directory: Path) -> list[Path]:
+    return [directory / name for name, _ in FILES.values()]
 
 
 def _changed_files(directory: Path) -> list[str]:
@@ -184,32 +147,10 @@ def _changed_files(directory: Path) -> list[str]:
     return [name for name in present if cached_sha256_of(directory / name) != digests[name]]
 
 
-def _listed_in(path: Path) -> dict[str, str | None]:
-    """Return the digest of each file that a manifest or a list of an unfinished build names."""
+def _listed_in(path: Path) -> dict[str, str]:
+    """Return the digest of each file that a manifest names. Another program's file names none."""
     try:
         files = json.loads(path.read_bytes())["files"]
-    except FileNotFoundError, ValueError:
+        return {file["path"]: file["sha256"] for file in files.values() if file is not None}
+    except OSError, ValueError, LookupError, TypeError, AttributeError:
         return {}
-    return {file["path"]: file.get("sha256") for file in files.values() if file is not None}
-
-
-def _exchange(staged: Path, directory: Path, earlier: set[str]) -> None:
-    """Move the files of a new build into the target, and remove files that only the earlier build had."""
-    manifest = (staged / MANIFEST_NAME).read_bytes()
-    names = {name for name, _ in FILES.values()}
-    built = {name for name in names if (staged / name).exists()}
-    earlier = earlier & names
-    # If this process is interrupted, the next build reads from this list which files it may replace.
-    replaceable = {"files": {name: {"path": name} for name in sorted(earlier | built)}}
-    write_atomically(directory / _PROGRESS_NAME, json.dumps(replaceable).encode())
-    # `load_manifest` rejects a folder without a manifest, so a partly replaced build cannot be loaded. An equal build
-    # keeps its manifest, because the process that wrote it may be about to read it.
-    with suppress(FileNotFoundError):
-        if (directory / MANIFEST_NAME).read_bytes() != manifest:
-            (directory / MANIFEST_NAME).unlink()
-    for name in built:
-        os.replace(staged / name, directory / name)
-    for name in earlier - built:
-        (directory / name).unlink(missing_ok=True)
-    ARTIFACTS.write(directory / MANIFEST_NAME, manifest)
-    (directory / _PROGRESS_NAME).unlink()

@@ -21,7 +21,9 @@ WORKER_POINTS = ("worker.buried", "worker.handled_again", "worker.noted")
 event on a retry; and after it has recorded that success."""
 UPGRADE_POINTS = ("moving.copied", "objects.marked")
 """After an object was copied to another bucket; after one was marked as deleted, while its bytes are still there."""
-POINTS = (*PUBLISHER_POINTS, *WORKER_POINTS, *UPGRADE_POINTS)
+OUTPUT_POINTS = ("outputs.arrived",)
+"""After one file of a result has got its name."""
+POINTS = (*PUBLISHER_POINTS, *WORKER_POINTS, *UPGRADE_POINTS, *OUTPUT_POINTS)
 """Crash points of the bus. Applications define their own as well."""
 
 

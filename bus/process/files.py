@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
 
+from fedbus.bus.process.failed_writes import naming_failed_write
 from fedbus.bus.process.systems import create_file, when_free
 
 _START_TIME = time.time()
@@ -33,7 +34,7 @@ def replacing(path: Path, *, durable: bool = True, mode: int = 0o666) -> Iterato
     """
     temporary = temporary_beside(path)
     try:
-        with new_file(temporary, durable=durable, mode=mode) as stream:
+        with naming_failed_write(path), new_file(temporary, durable=durable, mode=mode) as stream:
             yield stream
         when_free(lambda: os.replace(temporary, path))
     finally:

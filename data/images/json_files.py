@@ -37,8 +37,8 @@ def export_dataset(dataset: Dataset, directory: Path) -> tuple[Path, Path]:
     entries = dataset.manifest.entries
     labels = {entry.id: entry.label for entry in entries if entry.label is not None}
     urls = {entry.id: _data_url(image) for entry, image in zip(entries, dataset.images, strict=True)}
-    for path, content in zip(paths, (labels, urls), strict=True):
-        _EXPORTS.write(path, (json.dumps(content, ensure_ascii=False, indent=0) + "\n").encode())
+    texts = {LABELS_NAME: labels, IMAGES_NAME: urls}
+    _EXPORTS.write_all(directory, {name: _as_json(content) for name, content in texts.items()})
     return paths
 
 
@@ -59,6 +59,10 @@ def import_sources(labels: Path | None, images: Path) -> list[ImageSource]:
             hint="export both files from the same dataset",
         )
     return [ImageSource(name, label_of.get(name), partial(_decoded, url)) for name, url in urls.items()]
+
+
+def _as_json(content: dict[str, str]) -> bytes:
+    return (json.dumps(content, ensure_ascii=False, indent=0) + "\n").encode()
 
 
 def _data_url(image: Any) -> str:

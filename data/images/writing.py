@@ -304,7 +304,6 @@ class _DatasetWriter:
     def flush(self, *, last: bool = False) -> None:
         """Write the pending images into a new file, and list them in the journal now and then, or if `last` is set."""
         if self.pending:
-            self.directory.mkdir(parents=True, exist_ok=True)
             first = len(self.entries) - len(self.pending)
             numbers = (number for number in count() if f"images-{number:05d}.safetensors" not in self.used_files)
             self.parts.append(write_part(self.directory, next(numbers), first, np.stack(self.pending)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import signal
 
 import numpy as np
 import pytest
@@ -96,7 +97,15 @@ async def test_printed_commands_start_a_run_and_leave_budget_for_another(shell: 
     await bern.stop()
     assert "stays out" not in bern.said
     edited.rename(shell.folder / "notes.md")
+    edited.parent.rmdir()
+    # A site that is killed while it saves the model has no part of it, and saves it after its next start.
+    login = (federation.url, "--token", federation.tokens["bern"], "--no-ask", "--data", "bern.csv", "-o", "bern")
+    killed = await shell.start("site", "join", *login, FEDBUS_CRASH_AT="outputs.arrived:2")
+    assert await killed.ended() == -signal.SIGKILL
+    assert not edited.parent.exists()
     await (await federation.join("bern")).says("again: the model of round")
+    assert edited.is_file()
+    assert not list(shell.folder.glob("bern/**/.fedbus-[tl]*"))
     left = re.search(
         r"further study can have ε = ([\d.]+)", await shell.run("site", "studies", "-o", "bern", COLUMNS="300")
     )

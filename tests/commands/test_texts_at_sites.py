@@ -20,7 +20,7 @@ from fedbus.agents.runtime.connection import read_connection
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.outputs import RECEIPT
+from fedbus.bus.process.receipts import RECEIPT
 from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup

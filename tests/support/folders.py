@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fedbus.bus.process.outputs import RECEIPT
+from fedbus.bus.process.receipts import RECEIPT
 
 
 def files_in(folder: Path) -> list[Path]:

@@ -18,6 +18,7 @@ IS_WINDOWS = sys.platform == "win32"
 # Files
 create_file = _system.create_file
 create_private_folder = _system.create_private_folder
+exchange_folders = _system.exchange_folders
 is_own_folder = _system.is_own_folder
 is_valid_name = _system.is_valid_name
 lock_file = _system.lock_file

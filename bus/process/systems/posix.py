@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import resource
 import shlex
@@ -35,6 +36,9 @@ KILL_SIGNAL = signal.SIGKILL
 VENV_PYTHON = ".venv/bin/python"
 """The interpreter of a virtual environment, as an example for messages."""
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+_AT_FDCWD = -100
+_EXCHANGE = 2
+"""``RENAME_EXCHANGE`` of Linux, and ``RENAME_SWAP`` of macOS."""
 
 
 def create_file(path: Path, mode: int) -> int:
@@ -74,6 +78,22 @@ def is_valid_name(name: str) -> bool:
 def when_free[T](action: Callable[[], T]) -> T:
     """Read, replace or delete a file that another process may have open for a moment, and return the result."""
     return action()
+
+
+def exchange_folders(first: Path, second: Path) -> None:
+    """Swap two folders in one step. Raise OSError where that is impossible, as on NFS or with a mount point."""
+    # Imported here, because every command loads this module.
+    import ctypes
+
+    libc = ctypes.CDLL(None, use_errno=True)
+    if hasattr(libc, "renameat2"):
+        status = libc.renameat2(_AT_FDCWD, bytes(first), _AT_FDCWD, bytes(second), _EXCHANGE)
+    elif hasattr(libc, "renamex_np"):
+        status = libc.renamex_np(bytes(first), bytes(second), _EXCHANGE)
+    else:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    if status:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(second))
 
 
 def sync_folder(folder: Path) -> None:

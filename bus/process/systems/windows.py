@@ -117,6 +117,11 @@ def when_free[T](action: Callable[[], T]) -> T:
     return retrying(action)
 
 
+def exchange_folders(first: Path, second: Path) -> None:
+    """Always raise OSError, because Windows has no such call."""
+    raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
 def sync_folder(folder: Path) -> None:
     """Sync a folder where that is possible. It takes the right to write, which most accounts lack for a drive."""
     with _if_supported(), suppress(PermissionError):

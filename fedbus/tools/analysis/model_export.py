@@ -47,7 +47,7 @@ from fedbus.tools.analysis.fit_tables import coefficient_files
 from fedbus.tools.analysis.model_description import describe_precision, describe_predicting, introduction
 from fedbus.tools.analysis.run_model import ExportFormat, RunModel
 
-MODELS = Output("model")
+MODELS = Output("model", last=(CARD,))
 INFERENCE = "inference.onnx"
 PARAMETERS = "parameters.f32"
 Measuring = Callable[[Path], str]
@@ -89,6 +89,11 @@ def replacing_export(out: Path, sha256: str) -> Iterator[Path]:
         if (staged / WEB_FOLDER).exists():
             # The new configuration names only the new graph for transformers.js.
             outdated += MODELS.written_in(out / WEB_FOLDER)
+
+
+def remove_export(out: Path) -> None:
+    """Delete an earlier export, which would pass for the model of a run that has none."""
+    MODELS.write_all(out, {}, outdated=exported_files(out))
 
 
 def exported_files(out: Path) -> list[Path]:

@@ -5,7 +5,6 @@ Commands are listed by their import paths, so that only the module of the one th
 
 from __future__ import annotations
 
-import errno
 import os
 import sys
 from typing import Annotated
@@ -21,6 +20,7 @@ from fedbus.bus.process.site_packages import extras_with, package_of
 from fedbus.bus.process.systems import prepare_output
 from fedbus.tools.cli.shared.command_groups import lazy
 from fedbus.tools.cli.shared.console import errors, escape_unprintable, print_notice
+from fedbus.tools.cli.shared.file_problems import explaining_file_problems
 
 COMMANDS = {
     "Main commands": {
@@ -135,15 +135,6 @@ _WITH_LINES = ("own_code", "site_problem", "plan_invalid", "data_mismatch")
 """Codes of the errors that can quote a traceback of the user's code or list mistakes, and so keep their line breaks."""
 
 
-class FileProblemError(FedbusError):
-    """The operating system does not let the command read or write a file.
-
-    Check the path, its permissions and the free disk space.
-    """
-
-    code = "file_unusable"
-
-
 run_app = typer.Typer(
     cls=lazy({"Commands": RUN_COMMANDS}), no_args_is_help=True, help="Start, list, show and cancel runs."
 )
@@ -182,7 +173,8 @@ def main() -> None:
     escape_unprintable()
     try:
         _check_variables()
-        sys.exit(app(prog_name="fedbus", standalone_mode=False))
+        with explaining_file_problems():
+            sys.exit(app(prog_name="fedbus", standalone_mode=False))
     except typer.Abort:
         sys.exit(130)
     except _TyperError as error:
@@ -208,13 +200,6 @@ def main() -> None:
         if invalid is None:
             raise
         _print_error(invalid)
-        sys.exit(1)
-    except OSError as error:
-        if error.filename is None and error.errno not in (errno.ENOSPC, errno.EDQUOT):
-            # This is not a mistyped path. Finding the cause takes the whole traceback.
-            raise
-        message = f"{error.filename or 'cannot write'}: {error.strerror}"
-        _print_error(FileProblemError(message, hint="check the path, its permissions and the free disk space"))
         sys.exit(1)
 
 

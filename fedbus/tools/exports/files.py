@@ -1,4 +1,4 @@
-"""Write a run's tables as files. Each update replaces a file atomically, so readers never see half a table."""
+"""Write a run's tables as files. Each update replaces them together, so they are never of different rounds."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ class TableFiles(ABC):
 
     def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Write all tables again, including the state of rounds that are not final."""
-        for name, path in self._paths.items():
-            _TABLES.write(path, self.encode(table_of(view, name)), durable=False)
+        tables = {path.name: self.encode(table_of(view, name)) for name, path in self._paths.items()}
+        _TABLES.write_all(self._folder, tables)
 
     def end(self, view: RunView) -> None:
         """Write all tables a last time, because events may have followed the last round."""

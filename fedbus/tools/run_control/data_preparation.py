@@ -18,6 +18,7 @@ import numpy as np
 from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.outputs import together
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.checks.check import check_examples
 from fedbus.data.errors import PreparationError
@@ -201,11 +202,12 @@ def write_datasets(
     """Write one dataset, or one for users and one for evaluation, and remove what an earlier call left in `out`."""
     check_dataset_folders(out)
     folders = dataset_folders(out, both=len(parts) > 1)
-    manifests = tuple(
-        write_examples(folder, part, name=name, licence=licence, notice=notice, findings=findings)
-        for folder, part in zip(folders, parts, strict=True)
-    )
-    return PreparedData(folders, manifests, remove_other_layout(out, both=len(parts) > 1))
+    with together(out):
+        manifests = tuple(
+            write_examples(folder, part, name=name, licence=licence, notice=notice, findings=findings)
+            for folder, part in zip(folders, parts, strict=True)
+        )
+        return PreparedData(folders, manifests, remove_other_layout(out, both=len(parts) > 1))
 
 
 def _prepare_examples(

@@ -16,7 +16,7 @@ from fedbus.bus.broker.accounts import (
 )
 from fedbus.bus.broker.cluster import common_config
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.outputs import Output, together
 from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.bus.schemas.tokens import own_helpers_token
 
@@ -30,7 +30,9 @@ HELPER_FILE = "helper.env"
 _CLUSTER_BLOCK = re.compile(r"^cluster: .*\n", re.MULTILINE)
 _BLOCK_NAME = re.compile(r'^"?([\w-]+)', re.MULTILINE)
 _USER_NAME = re.compile(r'\buser"?: *"?([^",\s]+)')
-_LOGINS = Output("logins", signature=r"(NATS_USER=\w+\nNATS_PASSWORD|FEDBUS_HELPER_TOKEN)=\S+\n\Z")
+_LOGINS = Output(
+    "logins", signature=r"(NATS_USER=\w+\nNATS_PASSWORD|FEDBUS_HELPER_TOKEN)=\S+\n\Z", last=(CONFIG, ACCOUNT_CONFIG)
+)
 
 
 class ConfigExistsError(FedbusError):
@@ -87,19 +89,23 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
     if is_update and texts[config] == earlier:
         hint = "there is nothing to do, unless you want new passwords from --force"
         raise ConfigExistsError(f"{config} exists, and is up to date", hint=hint)
-    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    for role, password in passwords.items():
-        _write(folder / f"{role}.env", f"NATS_USER={role}\nNATS_PASSWORD={password}\n")
-    _write(folder / HELPER_FILE, f"FEDBUS_HELPER_TOKEN={own_helpers_token(passwords[GATEWAY])}\n")
-    # The config comes last: once it exists, the other files do too.
+    files = {folder / f"{role}.env": f"NATS_USER={role}\nNATS_PASSWORD={word}\n" for role, word in passwords.items()}
+    files[folder / HELPER_FILE] = f"FEDBUS_HELPER_TOKEN={own_helpers_token(passwords[GATEWAY])}\n"
+    if is_update:
+        # An update keeps the passwords, so no file may be missing for a moment. The config comes last.
+        _write(files | texts)
+        return
+    with together(folder) as change:
+        if not folder.exists():
+            change.keep_private(folder)
+        _write(files | texts)
+
+
+def _write(texts: dict[Path, str]) -> None:
+    """Replace files that ``write_logins`` has checked, or has been told to replace."""
     for path, text in texts.items():
-        _write(path, text)
-
-
-def _write(path: Path, text: str) -> None:
-    """Replace a file that ``write_logins`` has checked, or has been told to replace."""
-    with _LOGINS.writing(path, durable=False, mode=0o600, force=True) as file:
-        file.write(text.encode())
+        with _LOGINS.writing(path, durable=False, mode=0o600, force=True) as file:
+            file.write(text.encode())
 
 
 def _login_pattern(role: str) -> str:

@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 import base64
-import contextlib
 import os
 from collections.abc import Mapping, Sequence
 from html import escape
 from pathlib import Path
 
 from fedbus.agents.runtime.bundled_files import PAGE
-from fedbus.bus.process.outputs import Output
-from fedbus.bus.process.private import private_folder
+from fedbus.bus.process.outputs import Output, together
 from fedbus.bus.process.systems import shell_word
 from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.photo_files import PHOTO_FOLDER, with_files
 from fedbus.tools.views.photos import Photos
 from fedbus.tools.views.user_statistics import UserSummary
 
-REPORTS = Output("report")
 REPORT_JSON = "report.json"
 REPORT_HTML = "report.html"
+REPORTS = Output("report", last=(REPORT_HTML,))
 VIEWER = PAGE / "viewer.html"
 """The dashboard as a single file that works offline. The build of the browser client creates it."""
 _RUNS_MARK = "<!-- runs -->"
@@ -37,12 +35,11 @@ def replace_report(out_dir: Path, files: Mapping[str, bytes]) -> list[Path]:
 
     The paths leave out the photos.
     """
-    paths = REPORTS.write_all(out_dir, files, outdated=_earlier_files(out_dir))
     photos = out_dir / PHOTO_FOLDER
-    if any(path.parent == photos for path in paths):
-        private_folder(photos)
-    with contextlib.suppress(OSError):
-        photos.rmdir()
+    with together(out_dir) as change:
+        paths = REPORTS.write_all(out_dir, files, outdated=_earlier_files(out_dir))
+        if any(path.parent == photos for path in paths):
+            change.keep_private(photos)
     return [path for path in paths if path.parent == out_dir]
 
 

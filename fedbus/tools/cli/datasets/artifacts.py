@@ -30,6 +30,7 @@ from fedbus.artifacts.train_mode import parse_mode
 from fedbus.data.class_descriptions import read_classes
 from fedbus.data.sites.schema_files import described_by, is_schema
 from fedbus.tools.cli.datasets.manifest_table import print_manifest
+from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console, errors, print_progress
 from fedbus.tools.cli.shared.progress_bar import build_progress
 
@@ -63,6 +64,7 @@ def _with_build_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 @app.command()
+@claims("directory")
 @_with_build_options
 def build(
     directory: Annotated[Path, typer.Option("--out", "-o", help="Folder for the artifacts.")],

@@ -24,6 +24,7 @@ from fedbus.tools.cli.datasets import labels
 from fedbus.tools.cli.datasets.data_duplicates import duplicates
 from fedbus.tools.cli.datasets.data_partition import partition_command
 from fedbus.tools.cli.settings import SampleSettings
+from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.data_messages import print_line, print_prepared
 from fedbus.tools.cli.shared.data_suggestions import suggest_build, suggest_training
@@ -80,6 +81,7 @@ def _parameter(option: Option) -> inspect.Parameter:
 
 
 @app.command()
+@claims("out")
 @_with_options(*options_of(Preparation))
 def prepare(
     source: Annotated[
@@ -127,6 +129,7 @@ def _suggest_image_model(request: Preparation, manifest: DatasetManifest, folder
 
 
 @app.command()
+@claims("out")
 def sample(
     which: Annotated[
         str,
@@ -155,6 +158,7 @@ def sample(
 
 
 @app.command("import-json")
+@claims("out")
 @_with_options("out", "model", "licence")
 def import_json(
     folder: Annotated[Path, typer.Argument(help="Folder with train_base64images.json and, for labels, train.json.")],
@@ -189,6 +193,7 @@ app.command("partition")(partition_command)
 
 
 @app.command()
+@claims("out")
 def export(
     dataset: Annotated[Path, typer.Argument(help="Dataset folder.")],
     out: Annotated[Path, typer.Option("--out", "-o", help="Folder for train.json and train_base64images.json.")],

@@ -12,7 +12,8 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.process.files import link_or_copy
-from fedbus.bus.process.outputs import RECEIPT, Output
+from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.receipts import RECEIPT
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import size_text

@@ -25,6 +25,7 @@ from fedbus.tools.cli.experiments.simulate import (
     RecordingFile,
     simulate_and_write,
 )
+from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.round_option import round_choice
 from fedbus.tools.cli.shared.run_options import print_notices
@@ -41,6 +42,7 @@ from fedbus.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.tools.simulation.simulate import SimulationOptions
 
 
+@claims("out")
 def fork(
     run: RunOrRecording,
     at: Annotated[

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import median
@@ -23,6 +23,7 @@ from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.process.outputs import together
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import check_recording_name
 from fedbus.bus.recording.lines import RECORDINGS
@@ -30,12 +31,14 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.tools.analysis.fit_tables import COEFFICIENTS
 from fedbus.tools.analysis.model_description import describe_result
-from fedbus.tools.analysis.model_export import write_model
+from fedbus.tools.analysis.model_export import remove_export, write_model
 from fedbus.tools.analysis.run_model import fetched_model
 from fedbus.tools.analysis.run_outputs import check_run_outputs
+from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.tools.analysis.users import measure_users
-from fedbus.tools.cli.results.report import make_report
+from fedbus.tools.cli.results.report import print_report
+from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console, errors
 from fedbus.tools.cli.shared.from_options import FromRound, FromRun, round_to_start_from, successor_of_options
 from fedbus.tools.cli.shared.options import with_settings
@@ -84,6 +87,7 @@ IncludedObjects = Annotated[
 
 
 # ``sources.sites`` is left out, because it names users on other machines.
+@claims("out")
 @with_settings(has_code=True, without=["sources.sites"])
 def simulate_command(
     workers: Workers = None,
@@ -232,8 +236,7 @@ async def _from_run(
 async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> None:
     """Write what was asked for, and print the run's summary.
 
-    Printing comes last. It fails if the output is piped to a program that has ended, such as ``head``, and the folder
-    would then mix files of this run with those of an earlier one.
+    Printing comes last, because it fails if the output is piped to a program that has ended, such as ``head``.
     """
     bus = simulated.bus
     run = simulated.started.run
@@ -243,22 +246,27 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
         paths.append(outputs.recording)
     if out is not None:
         paths.append(out / RECORDING)
-    for path in paths:
-        await record_run(bus, run, path, include=outputs.include)
     exported = ""
     # A failed training still exports its result. A fit has a usable model only if it has completed.
     has_learned = simulated.finished.rounds > 0 and not simulated.finished.has_learned_nothing
     has_models = has_learned and not simulated.started.config.learning.converges
-    if out is not None and (has_models or simulated.finished.status == "completed"):
-        async with fetched_model(bus, simulated.started, None) as model:
-            paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))
-            exported = describe_result(model)
-    await make_report(bus, run, out, users=await _held_back_results(simulated, workers), recording=out)
+    users = await _held_back_results(simulated, workers)
+    with together(out) if out else nullcontext():
+        for path in paths:
+            await record_run(bus, run, path, include=outputs.include)
+        if out is not None and (has_models or simulated.finished.status == "completed"):
+            async with fetched_model(bus, simulated.started, None) as model:
+                paths += await asyncio.to_thread(write_model, model, out, (model.main_format,))
+                exported = describe_result(model)
+        elif out is not None:
+            remove_export(out)
+        saved = await save_report(bus, run, out, users=users, recording=out)
+    await print_report(bus, saved)
     if norms := _norms_to_clip(simulated):
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
     console.print(f"simulated in {simulated.time_shares}", soft_wrap=True)
     for path in paths:
-        # ``make_report`` has printed the path of a fit's coefficients already.
+        # ``print_report`` has printed the path of a fit's coefficients already.
         if path.name != COEFFICIENTS:
             console.print(str(path), soft_wrap=True)
     if exported:

@@ -15,6 +15,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.measures import ACCURACY, LOSS, MEASURES, Measure
 from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ MAX_CLASS_ROWS = 40
 losses and gains, half of each."""
 
 
+@claims("out")
 def evaluate(
     model: Annotated[
         list[Path],

@@ -10,6 +10,7 @@ import typer
 
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
+from fedbus.bus.process.outputs import together
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.wording import markdown_text
 from fedbus.tools.analysis.file_score import find_held_out, score_file
@@ -30,6 +31,7 @@ from fedbus.tools.analysis.model_export import (
 from fedbus.tools.analysis.run_model import ExportFormat, RunModel, fetched_model
 from fedbus.tools.cli.results.predict import predict
 from fedbus.tools.cli.shared.async_commands import asynchronous
+from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console, errors, print_notice
 from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.cli.shared.round_option import ModelRound, round_choice
@@ -47,6 +49,7 @@ _NOT_ON_SERVER = "The server has no test examples of this run, so check the file
 
 
 @app.command()
+@claims("out")
 @for_researchers
 @asynchronous
 async def export(
@@ -103,7 +106,8 @@ async def export(
         held_out = await find_held_out(source.bus, source.started, datasets) if eight_bits else None
         measured: dict[str, str] = {}
         step = "scoring the 8-bit file" if held_out else "exporting"
-        with progress_bar(step) as progress:
+        # The files then move in this thread, which can delay a signal.
+        with progress_bar(step) as progress, together(out):
 
             def measure(file: Path) -> str:
                 score = score_file(file, held_out, model.scaling, progress, model.unlearned) if held_out else None

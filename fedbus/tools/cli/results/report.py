@@ -13,6 +13,7 @@ from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.views.contents import scores_complete_rows
 from fedbus.agents.core.views.metric import measures_text
 from fedbus.bus.interface import EventBus
+from fedbus.bus.process.folder_locks import claimed
 from fedbus.data.wording import number_of, one_line
 from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.fit_tables import effects_table, title_with_rows
@@ -36,17 +37,17 @@ from fedbus.tools.analysis.report.real_text import absences, sites_table
 from fedbus.tools.analysis.saved_report import SavedReport, save_report
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.cli.shared.async_commands import asynchronous
+from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console, print_warnings
 from fedbus.tools.cli.shared.listed_labels import listed_labels
 from fedbus.tools.cli.shared.run_source import RunOrRecording, opened_run, recording_path
 from fedbus.tools.cli.shared.token_options import for_researchers
-from fedbus.tools.run_control.run_lookup import RunSource
 from fedbus.tools.views.doubts import advice_on_rounds
 from fedbus.tools.views.refusals import refusal_of
 from fedbus.tools.views.run import RunView
-from fedbus.tools.views.user_statistics import UserResults
 
 
+@claims("out")
 @for_researchers
 @asynchronous
 async def report(
@@ -75,21 +76,15 @@ async def report(
         ]
         name = first.started.run
         folder = out or Path("runs") / name
-        await make_report(first.bus, name, folder, others=compared, photos=photos, recording=recording_path(run))
+        if out is None:
+            stack.enter_context(claimed(folder))
+        recording = recording_path(run)
+        saved = await save_report(first.bus, name, folder, others=compared, photos=photos, recording=recording)
+        await print_report(first.bus, saved)
 
 
-async def make_report(
-    bus: EventBus,
-    run: str,
-    out: Path | None,
-    *,
-    others: Sequence[RunSource] = (),
-    users: UserResults | None = None,
-    photos: bool = False,
-    recording: Path | None = None,
-) -> None:
-    """Call ``save_report``, and print the run's summary and the paths of the files."""
-    saved = await save_report(bus, run, out, others=others, users=users, photos=photos, recording=recording)
+async def print_report(bus: EventBus, saved: SavedReport) -> None:
+    """Print the run's summary and the paths of the report's files."""
     about_labels = await listed_labels(bus, saved.view.started) if saved.view.started else []
     if saved.view.has.coefficients:
         _print_fit(saved)

@@ -13,6 +13,7 @@ from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.bus.broker.settings import REPLICAS
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.data.wording import number_of
+from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.run_control.run_lookup import CONNECT_S
 from fedbus.tools.system.own_server import ACCOUNT_CONFIG, CONFIG, HELPER_FILE, NEXT_CONFIG, write_logins
@@ -29,6 +30,7 @@ ONE_ACCOUNT = (
 )
 
 
+@claims("out")
 def nats_config(
     out: Annotated[Path, typer.Option("--out", "-o", help="Folder for the files, which only their owner can read.")],
     cluster: Annotated[

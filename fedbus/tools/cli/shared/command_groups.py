@@ -5,17 +5,18 @@
 - ``--help`` fits on a screen, and ``--help-all`` has everything (``help_screens.py``).
 - An error names a setting by its key in backticks, which is replaced by the running command's option (``spelled``).
 
-A command's function can carry two attributes, which decorators such as ``with_settings`` set: ``main_options`` for the
-short help, and ``option_aliases``.
+A command's function can carry attributes, which decorators such as ``with_settings`` set: ``main_options`` for the
+short help, ``option_aliases``, and the ``claimed_parameter`` of ``claims``.
 """
 
 from __future__ import annotations
 
 import copy
 from collections import UserDict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from importlib import import_module
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
@@ -24,6 +25,7 @@ from typer.main import get_command, get_group
 
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.folder_locks import claimed
 from fedbus.bus.process.installation import check_single_version
 from fedbus.bus.process.server_features import has_server_features, require_server_features
 from fedbus.tools.cli.shared.help_screens import first_sentence, option_row, print_command_help, print_help
@@ -55,6 +57,16 @@ def spelled(text: str) -> str:
     from fedbus.agents.core.schemas.spelling import as_options
 
     return as_options(text, _available_options.get())
+
+
+def claims[F: Callable[..., None]](parameter: str) -> Callable[[F], F]:
+    """Return a decorator for a command that is refused while another one writes into the folder of this parameter."""
+
+    def decorate(command: F) -> F:
+        vars(command)["claimed_parameter"] = parameter
+        return command
+
+    return decorate
 
 
 def _help_all_option() -> Any:
@@ -131,7 +143,8 @@ class AliasCommand(TyperCommand):
         options = () if ctx.params.get("config_file") else self.params
         token = _available_options.set(frozenset(name for option in options for name in option.opts))
         try:
-            with applied_options(ctx):
+            folder = ctx.params.get(getattr(self.callback, "claimed_parameter", ""))
+            with applied_options(ctx), claimed(None if folder is None else Path(folder)):
                 return super().invoke(ctx)
         except WrongUsageError as error:
             message = "; ".join(filter(None, (error.message, error.hint)))

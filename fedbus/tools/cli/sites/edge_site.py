@@ -26,7 +26,7 @@ from fedbus.data.wording import number_of
 from fedbus.tools.cli.server.clients_option import given_clients
 from fedbus.tools.cli.server.serve import DashboardPort
 from fedbus.tools.cli.server.started_clients import StartedClients
-from fedbus.tools.cli.shared.command_groups import spelled
+from fedbus.tools.cli.shared.command_groups import claims, spelled
 from fedbus.tools.cli.shared.console import console, print_notice
 from fedbus.tools.cli.shared.interruption import until_interrupted
 from fedbus.tools.cli.shared.options import option_of
@@ -57,6 +57,7 @@ def checked_name(name: str) -> str:
         ) from None
 
 
+@claims("out")
 def prepare(
     dataset: Annotated[Path, typer.Argument(help="Dataset folder, written by fedbus data prepare.")],
     name: Annotated[

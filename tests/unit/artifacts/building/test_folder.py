@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -11,11 +10,12 @@ from threading import Barrier
 
 import pytest
 
-from fedbus.artifacts.building.folder import ARTIFACTS, staging
+from fedbus.artifacts.building.folder import staging
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.outputs import OutputTakenError
+from fedbus.bus.process.receipts import RECEIPT
 from tests.support.folders import content_of, files_in, names_in
 
 USER_CONTENT = "a user's file without a copy"
@@ -60,6 +60,7 @@ def failing_build(directory: Path, *names: str) -> None:
     """Start a build that fails after the user has added files with these names to the folder."""
     with staging(directory):
         for name in names:
+            directory.mkdir(exist_ok=True)
             (directory / name).write_text(USER_CONTENT)
         raise ZeroDivisionError
 
@@ -74,28 +75,14 @@ def test_a_failed_build_keeps_files_that_the_user_added_to_the_new_folder(tmp_pa
     assert [path.name for path in new.iterdir()] == ["notes.txt"]
 
 
-def test_a_build_after_an_interrupted_one_replaces_its_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_build_replaces_artifacts_that_were_copied_without_their_receipt(tmp_path: Path) -> None:
     build(tmp_path)
-    # The earlier build differs from the next one.
-    ARTIFACTS.write(tmp_path / MANIFEST_NAME, (tmp_path / MANIFEST_NAME).read_bytes() + b"\n")
-    moved = list[str]()
-
-    def interrupted(source: str | Path, target: Path) -> None:
-        if target.name in SHIPPED:
-            moved.append(target.name)
-        if len(moved) > 2:
-            raise KeyboardInterrupt
-        rename(source, target)
-
-    rename = os.replace
-    monkeypatch.setattr("fedbus.artifacts.building.folder.os.replace", interrupted)
-    with pytest.raises(KeyboardInterrupt):
-        build(tmp_path)
-    monkeypatch.undo()
-    assert not (tmp_path / MANIFEST_NAME).exists()
-    build(tmp_path)
-    assert load_manifest(tmp_path)
-    assert set(names_in(tmp_path)) == {*SHIPPED, MANIFEST_NAME}
+    (tmp_path / RECEIPT).unlink()
+    with staging(tmp_path) as folder:
+        shutil.copy(DEFAULT_DIRECTORY / MANIFEST_NAME, folder)
+        (folder / "step.onnx").write_text("another graph")
+        (folder / "scratch").write_text("only for the build")
+    assert names_in(tmp_path) == [MANIFEST_NAME, "step.onnx"]
 
 
 def test_builds_that_end_at_the_same_moment_leave_one_whole_build(tmp_path: Path) -> None:

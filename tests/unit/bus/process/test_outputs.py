@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.bus.process.outputs import RECEIPT, Output, OutputTakenError
+from fedbus.bus.process.outputs import Output, OutputTakenError
+from fedbus.bus.process.receipts import RECEIPT
 from tests.support.folders import content_of
 
 TABLES = Output("table")
@@ -153,26 +154,6 @@ def test_staged_files_replace_the_outdated_ones_together_or_not_at_all(tmp_path:
     assert content_of(tmp_path) == before
     MODELS.write_all(tmp_path, {"weights": b"2"}, outdated=MODELS.written_in(tmp_path))
     assert content_of(tmp_path) == {"weights": b"2", "notes": b"mine"}
-
-
-@pytest.mark.parametrize("moved", range(3))
-def test_a_command_that_ends_between_two_files_can_be_repeated(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moved: int
-) -> None:
-    MODELS.write_all(tmp_path, dict.fromkeys("abc", b"first"))
-    renames = iter([os.replace] * moved)
-
-    def replace(source: Path, target: Path) -> None:
-        rename = next(renames, None)
-        if rename is None:
-            raise KeyboardInterrupt
-        rename(source, target)
-
-    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):  # noqa: PT012
-        patch.setattr(os, "replace", replace)
-        MODELS.write_all(tmp_path, dict.fromkeys("abc", b"second"))
-    MODELS.write_all(tmp_path, dict.fromkeys("abc", b"third"))
-    assert content_of(tmp_path) == dict.fromkeys("abc", b"third")
 
 
 def test_writers_at_the_same_time_keep_each_others_entries(tmp_path: Path) -> None:

@@ -6,7 +6,8 @@ from xml.etree import ElementTree
 
 import pytest
 
-from fedbus.bus.process.outputs import RECEIPT, OutputTakenError
+from fedbus.bus.process.outputs import OutputTakenError
+from fedbus.bus.process.receipts import RECEIPT
 from fedbus.tools.analysis.estimate_text import Interval, interval_text
 from fedbus.tools.analysis.paper.document import Paper, methods_of
 from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow

@@ -11,7 +11,7 @@ from typer.testing import CliRunner, Result
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.outputs import RECEIPT
+from fedbus.bus.process.receipts import RECEIPT
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import USERS
 from fedbus.data.user_dataset import encode_examples
@@ -57,10 +57,13 @@ def inputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def run(command: str, inputs: Path, out: Path, *more: str) -> Result:
+def words_of(command: str, inputs: Path, out: Path) -> list[str]:
     folders = {"artifacts": DEFAULT_ARTIFACTS, "users": USERS, "held_out": few_held_out()}
-    said = COMMANDS[command].format(inputs=inputs, out=out, **folders)
-    return CliRunner().invoke(app, [*said.split(), *more])
+    return command.format(inputs=inputs, out=out, **folders).split()
+
+
+def run(command: str, inputs: Path, out: Path, *more: str) -> Result:
+    return CliRunner().invoke(app, [*words_of(COMMANDS[command], inputs, out), *more])
 
 
 @pytest.mark.parametrize("command", COMMANDS)

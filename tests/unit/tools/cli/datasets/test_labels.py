@@ -27,7 +27,8 @@ from fedbus.agents.core.labels.errors import (
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.sources import RecordedLabels
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
-from fedbus.bus.process.outputs import RECEIPT, OutputTakenError
+from fedbus.bus.process.outputs import OutputTakenError
+from fedbus.bus.process.receipts import RECEIPT
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
 from fedbus.data.image_format import ImageFormat
