@@ -66,7 +66,7 @@ def check_provider(name: str, settings: LabellerSettings, *, model: str = "") ->
 
 def unusable_providers(settings: LabellerSettings) -> dict[str, str]:
     """Return why the built-in labeller refuses every run of a provider until it restarts with other settings."""
-    reasons = {OWN_LABELLER: own_labeller_needed().with_hint}
+    reasons: dict[str, str] = {OWN_LABELLER: own_labeller_needed().with_hint}
     # A file of labels may still be written or corrected.
     for provider in ["openai"] if settings.labels_file else ["openai", "recorded"]:
         try:

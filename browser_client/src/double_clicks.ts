@@ -6,7 +6,7 @@
 /** Browsers do not all count taps. A tap repeats another if it begins this soon after it, and this near. */
 const DOUBLE_TAP_MS = 350;
 const DOUBLE_TAP_PIXELS = 30;
-/** Browsers keep counting while somebody clicks steadily. From the third click on, one acts in this time. */
+/** Browsers keep counting steady clicks. From the third on, a click acts if this long has passed since one did. */
 const STEADY_CLICK_MS = 500;
 /** Controls that are meant to be pressed many times in a row. Give a stepper's buttons this attribute. */
 const REPEATABLE = '[data-repeatable]';

@@ -135,7 +135,8 @@ class DataControl:
 
     async def delete_unless_shared(self, ids: Collection[str], run: str) -> list[str]:
         """Delete those of these uploads that no other run than this one uses, and return their names."""
-        unshared = [entry for entry in await self._entries() if entry.id in ids and {run} >= set(entry.runs)]
+        agreed = [entry for entry in await self._entries() if entry.id in ids]
+        unshared = [entry for entry in agreed if set(entry.runs) <= {run}]
         for entry in unshared:
             await self._delete(entry)
         return [entry.name for entry in unshared]

@@ -232,7 +232,7 @@ class RunControl:
     async def _read(self, form: NewRun, basis: Basis) -> FormResult:
         """Read a form, and add the problems and notices that depend on data, model and labeller.
 
-        Both the check and the start use this, so that the start refuses nothing that the check has passed.
+        Both the check and the start use this, so that they refuse the same forms.
         """
         result = await asyncio.to_thread(read_form, form.settings, basis)
         if result.run is None:

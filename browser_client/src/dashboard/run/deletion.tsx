@@ -53,7 +53,8 @@ function Losses(props: { run: string; uploads: readonly DataState[]; hasLabelLis
             <b>
               <ExternalText>{name}</ExternalText>
             </b>{' '}
-            ({byteSize(size)}) {others.length === 0 ? 'are deleted too' : `stay for ${shortList(others)}`}.
+            ({byteSize(size)}){' '}
+            {others.length === 0 ? 'are deleted too' : `stay, as another run uses them: ${shortList(others)}`}.
           </p>
         );
       })}

@@ -15,7 +15,7 @@ const MANY_PHONES = 12;
 
 const STARTING_AGAIN = {
   title: 'Start again with other things?',
-  details: 'This deletes your test photos and what the model has learned. Pupils may have to take photos again.',
+  details: 'This deletes your test photos and what the model has learned.',
   action: 'Start again',
 };
 
