@@ -454,11 +454,11 @@ export class Client {
     const tasks = [...this.#tasks.values()];
     this.#trainNext(tasks);
     this.#requestTask(tasks);
-    // The gateway counts every connection as a client that can train.
-    if (this.view.paused && tasks.length === 0 && this.#connection.state !== 'closed') this.#connection.stop();
     this.view.current = tasks.find(({ stage }) => stage === 'training') ?? null;
     this.#updateShown();
     this.view.uploads = tasks.flatMap(({ upload }) => upload ?? []);
+    // The gateway counts every connection as a client that can train. Stopping reports the view, so it is last.
+    if (this.view.paused && tasks.length === 0 && this.#connection.state !== 'closed') this.#connection.stop();
     this.onChange();
   }
 
