@@ -14,6 +14,7 @@ from pathlib import Path
 import httpx2
 
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
+from fedbus.agents.runtime.cache_checks import has_digest, report_damage
 from fedbus.agents.runtime.connection_failures import why_unreachable
 from fedbus.agents.runtime.gateway_connection import ForeignResponseError, RequestRefusedError, check_status
 from fedbus.agents.runtime.machine import cache_folder
@@ -108,7 +109,7 @@ class ClientObjects:
         """Return the path of a file with the object's bytes. Raises the same errors as ``get``."""
         path = object_path(self._folder, ref)
         async with self._fetching.setdefault(ref.sha256, asyncio.Lock()):
-            if not path.exists() or path.stat().st_size != ref.size:
+            if not await self._is_intact(path, ref):
                 await self._fetch(ref, path)
                 if self.downloaded_bytes >= self._evict_at:
                     self._evict_at = self.downloaded_bytes + EVICT_EVERY_BYTES
@@ -117,8 +118,21 @@ class ClientObjects:
                 # Mark the file as used. That fails if the folder is shared and another operating system user owns the
                 # file.
                 with contextlib.suppress(OSError):
-                    os.utime(path)
+                    # The time of change stays, because it tells `has_digest` that the file needs no new check.
+                    os.utime(path, ns=(time.time_ns(), path.stat().st_mtime_ns))
         return path
+
+    async def _is_intact(self, path: Path, ref: Ref) -> bool:
+        """Return whether the folder has an object. Report it if its file is damaged."""
+        if not path.exists():
+            return False
+        if ref.size <= INLINE_BYTES:
+            is_intact = has_digest(path, ref.sha256)
+        else:
+            is_intact = await asyncio.to_thread(has_digest, path, ref.sha256)
+        if not is_intact:
+            report_damage(path)
+        return is_intact
 
     def _evict(self) -> None:
         """Delete the least recently used objects until the folder holds at most ``MAX_FOLDER_BYTES``.
@@ -131,7 +145,7 @@ class ClientObjects:
             with contextlib.suppress(OSError):
                 if _OBJECT_NAME.fullmatch(path.name):
                     status = path.stat()
-                    objects.append((status.st_mtime, status.st_size, path))
+                    objects.append((max(status.st_atime, status.st_mtime), status.st_size, path))
         total = sum(size for _, size, _ in objects)
         for used_at, size, path in sorted(objects):
             if total <= MAX_FOLDER_BYTES or used_at > time.time() - RECENT_S:

@@ -12,11 +12,14 @@ import contextlib
 import json
 import logging
 import sqlite3
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import RawLabel
+from fedbus.agents.labeller.cache_records import PAGE_BYTES
+from fedbus.agents.labeller.cache_recovery import Row, recover, take_note_of_loss
+from fedbus.agents.runtime.cache_databases import DATABASE_ERRORS, create_database, is_damage, was_emptied
 from fedbus.agents.runtime.connection import DEFAULT_STORE
 from fedbus.bus.process.private import private_file
 
@@ -62,12 +65,85 @@ _DELETE_REFUSED = "DELETE FROM answers WHERE (image, model, prompt) = (?, ?, ?) 
 _INSERT_REFUSAL = "INSERT OR IGNORE INTO refusals VALUES (?, ?, ?)"
 _INSERT_PROBABILITIES = "INSERT OR IGNORE INTO probabilities VALUES (?, ?, ?, ?, ?)"
 EARLIER_FILE = "labels.sqlite"
-"""Name of the old cache in the folder that ``fedbus up --store`` names."""
+"""The usual name of a cache, and that of the old one in the folder that ``fedbus up --store`` names."""
 _COLUMNS = "image, model, prompt, text, failure, prompt_tokens, completion_tokens"
 _INSERT = f"INSERT OR IGNORE INTO answers ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?)"
 _COPIED = "CREATE TABLE IF NOT EXISTS copied (file TEXT PRIMARY KEY) WITHOUT ROWID"
 """Creates the list of the old caches that were copied, each as its path and its time of modification."""
 log = logging.getLogger(__name__)
+
+
+class _File:
+    """The SQLite file of a cache. Each use may find it damaged, and then recovers it.
+
+    The methods raise LabellingError if the file cannot be used.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._database: sqlite3.Connection | None = None
+
+    def use[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
+        """Return the result of ``work``, which is repeated after a recovery."""
+        try:
+            try:
+                if not was_emptied(self.path):
+                    return work(self._opened())
+            except DATABASE_ERRORS as error:
+                if not (is_damage(error) and self._may_be_cache()):
+                    raise
+            except json.JSONDecodeError:
+                pass
+            self.close()
+            recover(self.path, self._connect, wait_s=_WAIT_S)
+            return work(self._opened())
+        except (OSError, *DATABASE_ERRORS) as error:
+            message = f"the label cache {self.path} cannot be used: {error}"
+            raise LabellingError(message, hint="set FEDBUS_LABELLER_CACHE") from None
+
+    def rows(self, query: str, values: Row) -> list[Row]:
+        """Return the result of a query."""
+        return self.use(lambda database: database.execute(query, values).fetchall())
+
+    def write(self, changes: Mapping[str, Sequence[Row]]) -> None:
+        """Carry out each statement for its rows, all in one transaction."""
+
+        def change(database: sqlite3.Connection) -> None:
+            with database:
+                for statement, rows in changes.items():
+                    database.executemany(statement, rows)
+
+        self.use(change)
+
+    def close(self) -> None:
+        """Close the connection."""
+        if self._database is not None:
+            self._database.close()
+            self._database = None
+
+    def _may_be_cache(self) -> bool:
+        """Return False if a mistyped setting may have named some other file, which must stay as it is."""
+        with self.path.open("rb") as file:
+            # The first page describes the tables.
+            beginning = file.read(PAGE_BYTES)
+        is_garbage = self.path.suffix == ".sqlite" and not beginning.startswith(b"SQLite format")
+        return self.path.name == EARLIER_FILE or is_garbage or b"completion_tokens" in beginning
+
+    def _opened(self) -> sqlite3.Connection:
+        self._database = self._database or self._connect()
+        return self._database
+
+    def _connect(self) -> sqlite3.Connection:
+        create_database(self.path)
+        with contextlib.ExitStack() as on_error:
+            database = sqlite3.connect(private_file(self.path), timeout=_WAIT_S)
+            on_error.callback(database.close)
+            # With a write-ahead log readers never wait for writers.
+            database.execute("PRAGMA journal_mode=WAL")
+            for table in (_TABLE, _PROBABILITIES_TABLE, _REFUSALS_TABLE, _HEIRS_TABLE, _COPIED):
+                database.execute(table)
+            on_error.pop_all()
+        return database
 
 
 class RawLabelCache:
@@ -77,26 +153,37 @@ class RawLabelCache:
     claimed these.
     """
 
-    def __init__(self, database: sqlite3.Connection, model: str, prompt: str, inherited: Sequence[str]) -> None:
-        self._database = database
+    def __init__(self, file: _File, model: str, prompt: str, inherited: Sequence[str]) -> None:
+        self._file = file
         self._key = (model, prompt)
-        heirs = {key: database.execute(_FIND_HEIR, (model, key)).fetchone() for key in inherited}
-        self._keys = [self._key, *((model, key) for key, heir in heirs.items() if heir in (None, (prompt,)))]
-        self._unclaimed = [(prompt, model, key) for key, heir in heirs.items() if heir is None]
+        heirs = {key: file.rows(_FIND_HEIR, (model, key)) for key in inherited}
+        self._keys = [self._key, *((model, key) for key, heir in heirs.items() if heir in ([], [(prompt,)]))]
+        self._unclaimed = [(prompt, model, key) for key, heir in heirs.items() if not heir]
+        self._loss = ""
+
+    def check_no_loss(self) -> None:
+        """Call this before paying for labels. The first labelling after a damage gets a LabellingError."""
+        self._loss = self._loss or take_note_of_loss(self._file.path)
+        if self._loss:
+            hint = f"restore {self._file.path} from a backup, or repeat the command to pay for the missing labels"
+            raise LabellingError(self._loss, hint=hint)
 
     def claim_inherited(self) -> None:
         """Keep the inherited raw labels from other servers. A mistyped address must not do this."""
         if self._unclaimed:
-            with self._database:
-                self._database.executemany(_INSERT_HEIR, self._unclaimed)
+            self._file.write({_INSERT_HEIR: self._unclaimed})
             self._unclaimed = []
 
     def find(self, digests: Iterable[str]) -> dict[str, RawLabel]:
         """Return the cached raw labels by image digest."""
+        wanted = set(digests)
+        return self._file.use(lambda database: self._find(database, wanted))
+
+    def _find(self, database: sqlite3.Connection, digests: set[str]) -> dict[str, RawLabel]:
         raw_labels = {}
-        for digest in set(digests):
+        for digest in digests:
             for key in self._keys:
-                if row := self._database.execute(_FIND, (digest, *key)).fetchone():
+                if row := database.execute(_FIND, (digest, *key)).fetchone():
                     raw_labels[digest] = _raw_label_of(*row)
                     break
         return raw_labels
@@ -104,7 +191,7 @@ class RawLabelCache:
     def count_by_image(self) -> dict[str, int]:
         """Return the number of this model's raw labels by image digest, over all prompts."""
         model, _ = self._key
-        return dict(self._database.execute(_COUNT_BY_IMAGE, (model,)))
+        return dict(self._file.rows(_COUNT_BY_IMAGE, (model,)))
 
     def keep(self, raw_labels: Mapping[str, RawLabel]) -> None:
         """Store raw labels in one transaction. They replace refusals, but no other existing ones."""
@@ -119,11 +206,14 @@ class RawLabelCache:
         ]
         refused = [(digest, *self._key) for digest, label in raw_labels.items() if label.failure == "refused"]
         self.claim_inherited()
-        with self._database:
-            self._database.executemany(_DELETE_REFUSED, [(digest, *self._key) for digest in raw_labels])
-            self._database.executemany(_INSERT, rows)
-            self._database.executemany(_INSERT_REFUSAL, refused)
-            self._database.executemany(_INSERT_PROBABILITIES, with_probabilities)
+        self._file.write(
+            {
+                _DELETE_REFUSED: [(digest, *self._key) for digest in raw_labels],
+                _INSERT: rows,
+                _INSERT_REFUSAL: refused,
+                _INSERT_PROBABILITIES: with_probabilities,
+            }
+        )
 
 
 def _raw_label_of(
@@ -144,23 +234,9 @@ def open_cache(
     Raises:
         LabellingError: the file cannot be created or is not a cache.
     """
-    try:
-        database = sqlite3.connect(private_file(path), timeout=_WAIT_S)
-    except (OSError, sqlite3.Error) as error:
-        raise _unusable(path, error) from None
-    with contextlib.closing(database):
-        try:
-            # With a write-ahead log readers never wait for writers.
-            database.execute("PRAGMA journal_mode=WAL")
-            database.execute(_TABLE)
-            database.execute(_PROBABILITIES_TABLE)
-            database.execute(_REFUSALS_TABLE)
-            database.execute(_HEIRS_TABLE)
-            _adopt_raw_labels(database, store / EARLIER_FILE)
-            cache = RawLabelCache(database, model, prompt, inherited)
-        except sqlite3.Error as error:
-            raise _unusable(path, error) from None
-        yield cache
+    with contextlib.closing(_File(path)) as file:
+        file.use(lambda database: _adopt_raw_labels(database, store / EARLIER_FILE))
+        yield RawLabelCache(file, model, prompt, inherited)
 
 
 def answers_by_image(path: Path, model: str) -> dict[str, int]:
@@ -185,10 +261,6 @@ def adopt_store(store: Path, path: Path) -> None:
             pass
 
 
-def _unusable(path: Path, error: Exception) -> LabellingError:
-    return LabellingError(f"the label cache {path} cannot be used: {error}", hint="set FEDBUS_LABELLER_CACHE")
-
-
 def _adopt_raw_labels(cache: sqlite3.Connection, earlier: Path) -> None:
     """Copy the raw labels in ``earlier`` that ``cache`` lacks, and log their number. ``earlier`` is not changed.
 
@@ -200,7 +272,6 @@ def _adopt_raw_labels(cache: sqlite3.Connection, earlier: Path) -> None:
     try:
         # Read-only, because an older version may still use the file.
         with contextlib.closing(sqlite3.connect(f"{earlier.absolute().as_uri()}?mode=ro", uri=True)) as old, cache:
-            cache.execute(_COPIED)
             if cache.execute("SELECT file FROM copied WHERE file = ?", (file,)).fetchone():
                 return
             models = [model for (model,) in old.execute("SELECT DISTINCT model FROM answers ORDER BY model")]

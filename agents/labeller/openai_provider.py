@@ -113,6 +113,7 @@ class BatchLabeller:
         cached = self._cache.find(new)
         if len(cached) < len(new):
             _check_price(self._spec.model, self._settings)
+            self._cache.check_no_loss()
         for digest in new:
             self._raw_labels[digest] = asyncio.get_running_loop().create_future()
             if digest in cached:

@@ -10,8 +10,19 @@ import logging
 import sqlite3
 import threading
 import weakref
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
+from fedbus.agents.runtime.cache_checks import report_damage
+from fedbus.agents.runtime.cache_databases import (
+    DATABASE_ERRORS,
+    clear_database,
+    create_database,
+    is_damage,
+    was_emptied,
+)
 from fedbus.agents.runtime.machine import cache_folder
 
 MAX_BYTES = 4 << 30
@@ -24,13 +35,14 @@ _CHECKS = 20
 _WAIT_S = 20.0
 """Seconds to wait for another process that writes to the file."""
 _SCHEMA = "CREATE TABLE IF NOT EXISTS features (number INTEGER PRIMARY KEY, key BLOB UNIQUE, value BLOB)"
+_INSERT = "INSERT OR IGNORE INTO features (key, value, checksum) VALUES (?, ?, ?)"
 log = logging.getLogger(__name__)
 
 
 class SharedFeatures:
     """A ``FeatureStore`` in an SQLite file. Several threads may use it.
 
-    If the file cannot be used, the results are kept in memory. An error of the store never ends a task.
+    A damaged file is emptied. If it cannot be used, the results are kept in memory. No error of the store ends a task.
     """
 
     def __init__(self, path: Path, *, most_bytes: int = MAX_BYTES) -> None:
@@ -38,37 +50,67 @@ class SharedFeatures:
         self._lock = threading.Lock()
         self._unchecked = most_bytes
         """Bytes stored since the last check of the size. It starts at the limit, so that the first write checks."""
-        try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            self._database = _opened(str(path))
-        except (OSError, sqlite3.Error) as error:
-            log.warning(
-                "results of the frozen backbone are kept in memory only, because %s cannot be used: %s", path, error
-            )
-            self._database = _opened(":memory:")
-        weakref.finalize(self, self._database.close)
+        self._path = path
+        self._connections = ExitStack()
+        weakref.finalize(self, self._connections.close)
+        self._has_reported = False
+        self._database = self._open(is_damaged=was_emptied(path))
 
     def find(self, key: bytes) -> bytes | None:
         """Return what is stored under a key, or None."""
-        try:
-            with self._lock:
-                found = self._database.execute("SELECT value FROM features WHERE key = ?", (key,)).fetchone()
-        except sqlite3.Error as error:
-            log.warning("a stored result cannot be read: %s", error)
-            return None
-        return None if found is None else bytes(found[0])
+        with self._using("a stored result cannot be read"):
+            found = self._database.execute("SELECT value, checksum FROM features WHERE key = ?", (key,)).fetchone()
+            if found is None:
+                return None
+            value, checksum = found
+            # Released versions share the file, and store no checksum.
+            if isinstance(value, bytes) and checksum in (None, zlib.crc32(value)):
+                return value
+            self._report()
+            self._database.execute("DELETE FROM features WHERE key = ?", (key,))
+        return None
 
     def keep(self, key: bytes, value: bytes) -> None:
         """Store bytes under a key. If the limit is reached, forget the oldest entries."""
+        with self._using("a result cannot be stored"):
+            self._database.execute(_INSERT, (key, value, zlib.crc32(value)))
+            self._unchecked += len(value)
+            if self._unchecked * _CHECKS >= self._most_bytes:
+                self._unchecked = 0
+                self._forget()
+
+    @contextmanager
+    def _using(self, failure: str) -> Iterator[None]:
+        """Give one thread the database. An error ends only the block, and a damaged file is emptied."""
+        with self._lock:
+            try:
+                yield
+            except DATABASE_ERRORS as error:
+                if is_damage(error):
+                    self._database = self._open(is_damaged=True)
+                else:
+                    log.warning("%s: %s", failure, error)
+
+    def _open(self, *, is_damaged: bool) -> sqlite3.Connection:
+        self._connections.close()
         try:
-            with self._lock:
-                self._database.execute("INSERT OR IGNORE INTO features (key, value) VALUES (?, ?)", (key, value))
-                self._unchecked += len(value)
-                if self._unchecked * _CHECKS >= self._most_bytes:
-                    self._unchecked = 0
-                    self._forget()
-        except sqlite3.Error as error:
-            log.warning("a result cannot be stored: %s", error)
+            create_database(self._path)
+            if is_damaged:
+                self._report()
+                clear_database(self._path, wait_s=_WAIT_S)
+            database = _opened(str(self._path))
+        except (OSError, *DATABASE_ERRORS) as error:
+            if is_damage(error) and not is_damaged:
+                return self._open(is_damaged=True)
+            message = "results of the frozen backbone are kept in memory only, because %s cannot be used: %s"
+            log.warning(message, self._path, error)
+            database = _opened(":memory:")
+        return self._connections.enter_context(closing(database))
+
+    def _report(self) -> None:
+        if not self._has_reported:
+            report_damage(self._path)
+        self._has_reported = True
 
     def _forget(self) -> None:
         """Delete the oldest entries if the store is too large. Their number is estimated from the mean entry's size."""
@@ -94,7 +136,17 @@ def _opened(path: str) -> sqlite3.Connection:
         # After a power failure, results may be missing. They are then computed again.
         database.execute("PRAGMA synchronous=OFF")
         database.execute(_SCHEMA)
-    except sqlite3.Error:
+        if not _has_checksums(database):
+            with database:
+                database.execute("BEGIN IMMEDIATE")
+                # Another process may have been faster.
+                if not _has_checksums(database):
+                    database.execute("ALTER TABLE features ADD COLUMN checksum INTEGER")
+    except BaseException:
         database.close()
         raise
     return database
+
+
+def _has_checksums(database: sqlite3.Connection) -> bool:
+    return ("checksum",) in database.execute("SELECT name FROM pragma_table_info('features')").fetchall()

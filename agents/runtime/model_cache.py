@@ -16,8 +16,9 @@ from typing import Final, NamedTuple
 
 from pydantic import JsonValue
 
+from fedbus.agents.runtime.cache_checks import clear_damaged_artifacts, intact_artifacts, report_damage
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.artifacts.building.folder import remove_damaged_files, staging, write_manifest
+from fedbus.artifacts.building.folder import staging, write_manifest
 from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY
 from fedbus.artifacts.errors import ExportError, ManifestError
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME, POOLING_KEY, ArtifactManifest, load_manifest
@@ -32,6 +33,8 @@ TRAINED_PART: Final = "head"
 """The trained part. All layers before it run only once for each photo."""
 FROZEN_DTYPE: Final = "int8"
 """Format of the frozen layers, which makes them faster than float32, and their download a quarter as large."""
+WHOLE_PHOTOS: Final = "-whole"
+"""Ending of the folder with the same artifacts, which resize photos as a whole."""
 _ANY_CLASSES = ("first", "second")
 """The classes of a build of which only the frozen layers are needed."""
 _LOCK_POLL_S = 0.05
@@ -64,15 +67,42 @@ class Built(NamedTuple):
 def cached_artifacts(request: Request, build: Callable[[Path], Built], stage: Stage) -> Path:
     """Return the folder with the requested artifacts. If no earlier build serves, ``build`` writes into a folder."""
     folder = folder_of(request)
-    if _is_built(folder):
-        return folder
-    with _alone(request.model, stage):
-        if _is_built(folder):
-            return folder
-        remove_damaged_files(folder)
+
+    def write() -> None:
         if not _derive(request, folder):
             with staging(folder) as staged:
                 write_manifest(staged, _finished(request, build(staged), staged))
+
+    return ensure_built(folder, write, stage, model=request.model, is_current=_is_current)
+
+
+def ensure_built(
+    folder: Path,
+    write: Callable[[], object],
+    stage: Stage,
+    *,
+    model: str,
+    is_current: Callable[[ArtifactManifest], bool] = lambda manifest: True,
+) -> Path:
+    """Return a folder of the cache, which ``write`` fills first if its artifacts are missing, damaged or outdated."""
+
+    def is_built() -> bool:
+        manifest = intact_artifacts(folder)
+        return manifest is not None and is_current(manifest)
+
+    if is_built():
+        return folder
+    with _alone(model, stage):
+        if is_built():
+            return folder
+        lacks_files = (folder / MANIFEST_NAME).exists() and intact_artifacts(folder) is None
+        # Builds share their large files, so the damage may have been found in one for other classes.
+        damaged = [other for other in dict.fromkeys([folder, *_folders_of(model)]) if clear_damaged_artifacts(other)]
+        if damaged or lacks_files:
+            report_damage(damaged[0] if damaged else folder)
+        write()
+        # The digests of the build are still in memory, so this check spares the next start its own.
+        intact_artifacts(folder)
     return folder
 
 
@@ -82,8 +112,8 @@ def siglip_artifacts(model: str, stage: Stage = lambda text: None) -> Path:
     Raises:
         ExportError: the model cannot be loaded, or only torch can build it.
     """
-    for folder in earlier_builds(model):
-        return folder
+    if earlier := earlier_build(model):
+        return earlier[0]
     return cached_artifacts(Request(model, _ANY_CLASSES, {}), lambda folder: build_siglip(model, folder, stage), stage)
 
 
@@ -140,13 +170,13 @@ def _finished(request: Request, built: Built, folder: Path) -> ArtifactManifest:
 def _derive(request: Request, folder: Path) -> bool:
     """Write the artifacts from an earlier build of the model for other classes. Return False if none can serve."""
     model, classes, _ = request
-    earlier = earlier_builds(model)
+    earlier = earlier_build(model)
     if not classes or not earlier:
         return False
     # Imported here, because onnx loads slowly.
     from fedbus.artifacts.building.other_head import HEAD_ROLES, has_replaceable_head, write_other_head
 
-    source, manifest = next(iter(earlier.items()))
+    source, manifest = earlier
     if manifest.base[_OWN_CLASSES_KEY] == _classes_digest(classes) or not has_replaceable_head(manifest, source):
         return False
     with staging(folder) as staged:
@@ -158,23 +188,21 @@ def _derive(request: Request, folder: Path) -> bool:
     return True
 
 
-def earlier_builds(model: str) -> dict[Path, ArtifactManifest]:
-    """Return the complete builds of an image model that resize photos as its image processor does."""
-    builds = {}
-    for folder in sorted((cache_folder() / "models").glob(f"{_readable(model)}-{'?' * _KEY_LENGTH}")):
+def earlier_build(model: str) -> tuple[Path, ArtifactManifest] | None:
+    """Return an intact build of an image model that resizes photos as its image processor does, if there is one."""
+    for folder in _folders_of(model):
+        if folder.name.endswith(WHOLE_PHOTOS):
+            continue
         with suppress(ManifestError, OSError):
             manifest = load_manifest(folder, verify=False)
-            if _is_complete(manifest, folder) and manifest.base.get(_BACKBONE_KEY) == _digest(model):
-                builds[folder] = manifest
-    return builds
+            if manifest.base.get(_BACKBONE_KEY) == _digest(model) and intact_artifacts(folder):
+                return folder, manifest
+    return None
 
 
-def _is_complete(manifest: ArtifactManifest, folder: Path) -> bool:
-    """Return whether all files are there in their full size. People delete the large files of a cache."""
-    try:
-        return all((folder / file.path).stat().st_size == file.size for file in manifest.files.values())
-    except FileNotFoundError:
-        return False
+def _folders_of(model: str) -> list[Path]:
+    name = re.compile(rf"{re.escape(_readable(model))}-[0-9a-f]{{{_KEY_LENGTH}}}({WHOLE_PHOTOS})?")
+    return sorted(folder for folder in (cache_folder() / "models").glob("*") if name.fullmatch(folder.name))
 
 
 def share_files(manifest: ArtifactManifest, source: Path, target: Path, roles: Collection[str]) -> None:
@@ -189,17 +217,12 @@ def with_facts(manifest: ArtifactManifest, facts: Mapping[str, JsonValue]) -> Ar
     return manifest.model_copy(update={"base": {**manifest.base, **facts}})
 
 
-def _is_built(folder: Path) -> bool:
-    """Return whether a folder has artifacts that can be reused.
+def _is_current(manifest: ArtifactManifest) -> bool:
+    """Return whether this version can reuse the artifacts.
 
     Earlier versions gave each text encoder a random head, and not one that starts from the class names. Their manifests
     lack ``FROM_NAMES_KEY``, and such artifacts are built again. So are those of the `_CHANGED_TYPES`.
     """
-    if not (folder / MANIFEST_NAME).exists():
-        return False
-    manifest = load_manifest(folder, verify=False)
-    if not _is_complete(manifest, folder):
-        return False
     about = manifest.base
     config = about.get("config")
     if isinstance(config, dict) and config.get("model_type") in _CHANGED_TYPES:

@@ -50,15 +50,22 @@ def write_merged(source: str, cache: Path, report: Callable[[str], None]) -> Pat
             shutil.copyfile(file, written / TOKENIZER_NAME)
         # The folder is permanent, because adapters that are trained on this model name it as their base. Its path
         # contains a hash of the files, so that another merge cannot replace them.
-        file_digests = "".join(map(sha256_of, sorted(written.iterdir())))
-        digest = hashlib.sha256(file_digests.encode()).hexdigest()
+        digest = _digest_of(written)
         folder = cache / "merged" / digest[:12] / Path(source).resolve().name
         folder.parent.mkdir(parents=True, exist_ok=True)
+        if folder.is_dir() and _digest_of(folder) != digest:
+            report(f"{folder} was damaged, and is made again")
+            shutil.rmtree(folder)
         # An earlier build may have written the same files.
         with suppress(OSError):
             written.rename(folder)
     report(f"the merged model is in {folder}")
     return folder
+
+
+def _digest_of(folder: Path) -> str:
+    file_digests = "".join(map(sha256_of, filter(Path.is_file, sorted(folder.iterdir()))))
+    return hashlib.sha256(file_digests.encode()).hexdigest()
 
 
 def _base_of(source: str, named: str) -> str:

@@ -7,6 +7,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 
+from fedbus.agents.runtime.cache_checks import report_damage
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.tools.experiments.cluster_runner import ClusterRunner
 from fedbus.tools.experiments.experiment_run import ExperimentRun
@@ -52,6 +53,8 @@ def simulate_runs(
         if scores := recordings.scores(run):
             yield RunDone(run, scores)
         else:
+            if damaged := recordings.find(run):
+                report_damage(damaged)
             waiting.append(run)
     if not waiting:
         return

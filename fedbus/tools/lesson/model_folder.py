@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from fedbus.agents.runtime.cache_checks import clear_damaged_artifacts, report_damage
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.building.folder import remove_damaged_files
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
@@ -74,6 +75,8 @@ def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
             ) from error
         report(f"building the model for {things} things")
         model = replace(model, name=_BUILD, loss=partial(head_loss, feature_length=FEATURE_LENGTH))
+        if folder == default_folder() and clear_damaged_artifacts(folder / _FOLDERS[things]):
+            report_damage(folder / _FOLDERS[things])
         # A copy on a stick can be cut off.
         remove_damaged_files(folder / _FOLDERS[things])
         build_artifacts(model, options, folder / _FOLDERS[things], command=_COMMAND)

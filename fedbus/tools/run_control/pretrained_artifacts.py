@@ -10,12 +10,14 @@ from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.model_cache import (
     FROZEN_DTYPE,
     TRAINED_PART,
+    WHOLE_PHOTOS,
     Built,
     Request,
     build_command,
     build_siglip,
     cached_artifacts,
-    earlier_builds,
+    earlier_build,
+    ensure_built,
     folder_of,
     share_files,
     with_facts,
@@ -76,12 +78,12 @@ def build_pretrained(
 
     folder = cached_artifacts(request, build, stage)
     _record_descriptions(folder, request.descriptions)
-    return _for_whole_photos(folder) if whole_photos else folder
+    return _for_whole_photos(model, folder, stage) if whole_photos else folder
 
 
 def has_backbone(model: str) -> bool:
     """Return whether this account has built the frozen layers of an image model, for any classes."""
-    return bool(earlier_builds(model))
+    return earlier_build(model) is not None
 
 
 def all_pretrained() -> list[Path]:
@@ -137,18 +139,20 @@ def _with_torch(
     return Built(build_artifacts(base, options, folder, command=build_command(model), stage=stage), own_classes)
 
 
-def _for_whole_photos(source: Path) -> Path:
+def _for_whole_photos(model: str, source: Path, stage: Stage) -> Path:
     """Return a folder with the same artifacts, which resize photos as a whole."""
     manifest = load_manifest(source, verify=False)
     if not isinstance(manifest.model, ImageSpec) or input_of(manifest).resizing == Resizing():
         return source
-    folder = source.with_name(f"{source.name}-whole")
+    folder = source.with_name(f"{source.name}{WHOLE_PHOTOS}")
     whole = with_facts(manifest, {RESIZING_KEY: describe_resizing(Resizing())})
-    if not (folder / MANIFEST_NAME).exists() or load_manifest(folder, verify=False) != whole:
+
+    def write() -> None:
         with staging(folder) as staged:
             share_files(manifest, source, staged, manifest.files)
             write_manifest(staged, whole)
-    return folder
+
+    return ensure_built(folder, write, stage, model=model, is_current=lambda found: found == whole)
 
 
 def _record_descriptions(folder: Path, descriptions: Mapping[str, str]) -> None:

@@ -206,5 +206,7 @@ def _linked(root: Path, by_link: dict[Path, Path]) -> Path:
         link = links / name
         link.parent.mkdir(parents=True, exist_ok=True)
         if not link.is_symlink():
+            # A copy of the cache can have a file in its place.
+            link.unlink(missing_ok=True)
             link.symlink_to(root / photo)
     return links

@@ -7,7 +7,6 @@ held-out ones are from a set that no user has, so a model cannot score by rememb
 from __future__ import annotations
 
 import argparse
-import tempfile
 import zlib
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -19,6 +18,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.schemas.run_config import SIGLIP
+from fedbus.agents.runtime.cache_checks import written_once
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.data.formats.part_names import TEST, TRAIN
 from fedbus.tools.cli.shared.console import print_progress
@@ -101,18 +101,13 @@ def write_photos(folder: Path, split: PhotoSplit) -> None:
 
 
 def example_photos(count: int = FULL_SIZE) -> Path:
-    """Return a folder with so many photos. Write it if it is missing."""
-    folder = example_folder() / f"photos{EDITION}-{count}"
-    if folder.exists():
-        return folder
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
-        written = Path(scratch, "photos")
-        write_photos(written, split_photos(count))
-        # Another command may have been faster.
-        if not folder.exists():
-            written.rename(folder)
-    return folder
+    """Return a folder with so many photos. Write it if it is missing or damaged."""
+
+    def write(scratch: Path) -> Path:
+        write_photos(scratch / "photos", split_photos(count))
+        return scratch / "photos"
+
+    return written_once(example_folder() / f"photos{EDITION}-{count}", write)
 
 
 def main() -> None:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import subprocess
-import tempfile
 import tomllib
 import unicodedata
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
 from PIL import Image, ImageDraw, ImageFont
 
+from fedbus.agents.runtime.cache_checks import written_once
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.data.errors import SourceMissingError
 from fedbus.tools.cli.shared.progress_bar import busy_with
@@ -64,26 +65,29 @@ def read_drawing(emoji: str, emoji_set: EmojiSet) -> Image.Image:
 
 
 def _source_of(emoji_set: EmojiSet) -> Path:
-    root = files_of(PACKAGES, example_folder() / "emoji")
+    root = _files_of_emoji(example_folder() / "emoji")
     found = sorted(root.glob(emoji_set.pattern))
     if not found:
         raise SourceMissingError(f"the package {emoji_set.package} has no {root / emoji_set.pattern}", hint=_ADVICE)
     return found[0]
 
 
+@cache
+def _files_of_emoji(unpacked: Path) -> Path:
+    """Check the files once, and not for each drawing."""
+    return files_of(PACKAGES, unpacked)
+
+
 def files_of(packages: Sequence[str], unpacked: Path) -> Path:
     """Return the root of the packages' files. Unless they are installed, download them once into ``unpacked``."""
-    if unpacked.exists():
-        return unpacked
-    if all(Path("/usr/share/doc", package).exists() for package in packages):
+    if not unpacked.exists() and all(Path("/usr/share/doc", package).exists() for package in packages):
         return Path("/")
-    unpacked.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=unpacked.parent) as folder, busy_with("downloading pictures from Debian"):
-        files = _download(packages, Path(folder))
-        # Another command may have been faster.
-        if not unpacked.exists():
-            files.rename(unpacked)
-    return unpacked
+
+    def download(scratch: Path) -> Path:
+        with busy_with("downloading pictures from Debian"):
+            return _download(packages, scratch)
+
+    return written_once(unpacked, download)
 
 
 def _download(packages: Sequence[str], folder: Path) -> Path:

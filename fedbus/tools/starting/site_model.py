@@ -9,8 +9,9 @@ from typing import Any
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.runtime.model_cache import ensure_built
 from fedbus.artifacts.example_form import form_of
-from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
 from fedbus.bus.process.installation import installed_version
 from fedbus.data.dataset import SCHEMA_NAME, DatasetManifest
@@ -85,11 +86,14 @@ def _suggested_artifacts(
     # columns and their scaling, so both are part of the key.
     key = (installed_version(), dataset.form, dataset.classes, dataset.table, dataset.scaling, for_code)
     folder = cache_folder() / "suggested" / hashlib.sha256(repr(key).encode()).hexdigest()[:16]
-    if not (folder / MANIFEST_NAME).exists():
+
+    def write() -> None:
         with listener.building() as stage:
             # The manifest records this command, with placeholder paths, as the origin of the build.
             command = build_command(Path(SCHEMA_NAME), Path("model"))
             build_suggested(like, folder, stage=stage, command=command, for_code=for_code)
+
+    ensure_built(folder, write, lambda text: None, model="a suggested model")
     headline, _ = describe_suggested(load_manifest(folder, verify=False), like, folder)
     listener.note(headline)
     return folder

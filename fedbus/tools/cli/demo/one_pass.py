@@ -20,7 +20,7 @@ from fedbus.agents.labeller.image_encoder import open_encoder
 from fedbus.agents.labeller.label_images import raw_labels_in_groups
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.model_cache import earlier_builds, siglip_artifacts
+from fedbus.agents.runtime.model_cache import earlier_build, siglip_artifacts
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.bus.process.tasks import background
 from fedbus.data.dataset import StoredImages
@@ -45,7 +45,7 @@ def opening_encoder(model: str) -> Iterator[None]:
     has_ended = threading.Event()
 
     def open_when_built() -> None:
-        while not earlier_builds(model):
+        while not earlier_build(model):
             if has_ended.wait(_BUILD_POLL_S):
                 return
         # The first pass compiles the encoder.

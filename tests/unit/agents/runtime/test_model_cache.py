@@ -13,13 +13,15 @@ from fedbus.agents.runtime.model_cache import (
     Request,
     build_siglip,
     cached_artifacts,
-    earlier_builds,
+    earlier_build,
     folder_of,
     siglip_artifacts,
 )
 from fedbus.artifacts.building.folder import staging, write_manifest
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from tests.support.damage import DAMAGES, damage
 from tests.support.tiny_siglip import write_siglip
 
 WITHIN_S = 60
@@ -69,7 +71,7 @@ def test_an_interrupted_or_killed_build_leaves_no_files(wanted: Request) -> None
     (staged[0] / "prefix.onnx").write_bytes(b"half")
     folder = cached_artifacts(wanted, lambda staged: build_siglip(wanted.model, staged, ignore), ignore)
     assert not staged[0].exists()
-    assert earlier_builds(wanted.model) == {folder: load_manifest(folder)}
+    assert earlier_build(wanted.model) == (folder, load_manifest(folder))
 
 
 @pytest.mark.parametrize("name", ["prefix.onnx", "step.onnx"])
@@ -87,3 +89,21 @@ def test_a_cache_that_cannot_be_written_names_its_variable(wanted: Request, tmp_
     with pytest.raises(ExportError) as raised:
         siglip_artifacts(wanted.model)
     assert "XDG_CACHE_HOME" in raised.value.hint
+
+
+@pytest.mark.parametrize("name", ["prefix.onnx", "trainable.f32", "manifest.json"])
+def test_a_damaged_build_is_repeated_with_one_line(
+    wanted: Request, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    def build() -> Path:
+        return build_pretrained(wanted.model, wanted.classes)
+
+    # These two builds share their frozen layers.
+    siglip_artifacts(wanted.model)
+    expected = load_manifest(build())
+    for kind in DAMAGES:
+        caplog.clear()
+        damage(build() / name, kind)
+        assert load_manifest(build()) == expected
+        load_manifest(siglip_artifacts(wanted.model))
+        assert [record.args for record in caplog.records] == [(build(),)]

@@ -1,0 +1,129 @@
+"""A damaged cache is made again, with one line that says so."""
+
+from __future__ import annotations
+
+import hashlib
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import onnx
+import pytest
+
+from fedbus.agents.client.objects import ClientObjects, object_path
+from fedbus.agents.labeller.int8_cache import int8_graph
+from fedbus.agents.runtime import cache_checks
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.cache_checks import NOTED_BYTES, has_digest, written_once
+from fedbus.agents.runtime.feature_store import SharedFeatures
+from fedbus.agents.runtime.machine import cache_folder
+from tests.support.builders import ref_of
+from tests.support.damage import DAMAGES, damage
+
+each_damage = pytest.mark.parametrize("kind", DAMAGES)
+
+
+@pytest.fixture(autouse=True)
+def own_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+
+
+def assert_reported_once(caplog: pytest.LogCaptureFixture, path: Path) -> None:
+    assert [(record.name, record.args) for record in caplog.records] == [(cache_checks.__name__, (path,))]
+
+
+@each_damage
+def test_features_are_never_wrong_and_are_stored_again(
+    tmp_path: Path, kind: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    path = tmp_path / "features.sqlite"
+    values = {bytes([number]): bytes([number]) * 9000 for number in range(40)}
+
+    def use(store: SharedFeatures) -> int:
+        """Return the number of results that had to be computed."""
+        missing = 0
+        for key, value in values.items():
+            found = store.find(key)
+            assert found in (None, value)
+            if found is None:
+                missing += 1
+                store.keep(key, value)
+        return missing
+
+    assert use(SharedFeatures(path)) == len(values)
+    damage(path, kind)
+    assert use(SharedFeatures(path))
+    use(SharedFeatures(path))
+    assert not use(SharedFeatures(path))
+    assert_reported_once(caplog, path)
+
+
+def test_a_changed_byte_in_a_feature_is_noticed(tmp_path: Path) -> None:
+    path = tmp_path / "features.sqlite"
+    SharedFeatures(path).keep(b"key", b"the result")
+    path.write_bytes(path.read_bytes().replace(b"the result", b"the rasult"))
+    assert SharedFeatures(path).find(b"key") is None
+
+
+def test_features_without_checksums_stay_valid(tmp_path: Path) -> None:
+    path = tmp_path / "features.sqlite"
+    with closing(sqlite3.connect(path)) as database, database:
+        database.execute("CREATE TABLE features (number INTEGER PRIMARY KEY, key BLOB UNIQUE, value BLOB)")
+        database.execute("INSERT INTO features (key, value) VALUES (?, ?)", (b"key", b"result"))
+    assert SharedFeatures(path).find(b"key") == b"result"
+
+
+@each_damage
+def test_an_int8_model_is_converted_again(kind: str, caplog: pytest.LogCaptureFixture) -> None:
+    model = onnx.ModelProto(doc_string="weights" * 100)
+    path = cache_folder() / "models" / "small.onnx"
+    graph = int8_graph("small", lambda: model)
+    damage(path, kind)
+    assert int8_graph("small", lambda: model) == graph
+    damage(path.with_suffix(".sha256"), kind)
+    assert int8_graph("small", lambda: model) == graph
+    assert int8_graph("small", lambda: pytest.fail("converted again")) == graph
+    assert_reported_once(caplog, path)
+
+
+@each_damage
+async def test_a_clients_object_is_written_again(tmp_path: Path, kind: str, caplog: pytest.LogCaptureFixture) -> None:
+    content = b"weights" * 100
+    ref = ref_of(content)
+    # The gateway has pushed the object, so nothing connects.
+    objects = ClientObjects(Address("http://gateway.invalid"), tmp_path)
+    objects.keep(content)
+    damage(await objects.path(ref), kind)
+    assert (await objects.path(ref)).read_bytes() == content
+    await objects.close()
+    assert_reported_once(caplog, object_path(tmp_path, ref))
+
+
+@each_damage
+def test_a_folder_is_written_again(tmp_path: Path, kind: str, caplog: pytest.LogCaptureFixture) -> None:
+    def write(scratch: Path) -> Path:
+        (scratch / "files" / "cats").mkdir(parents=True)
+        (scratch / "files" / "cats" / "1.jpg").write_bytes(b"a photo")
+        return scratch / "files"
+
+    folder = written_once(tmp_path / "photos", write)
+    damage(folder / "cats" / "1.jpg", kind)
+    assert (written_once(folder, write) / "cats" / "1.jpg").read_bytes() == b"a photo"
+    written_once(folder, lambda scratch: pytest.fail("written again"))
+    assert_reported_once(caplog, folder)
+
+
+def test_a_large_file_is_read_again_only_after_a_change_or_a_boot(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / "weights"
+    path.write_bytes(bytes(NOTED_BYTES))
+    digest = hashlib.sha256(bytes(NOTED_BYTES)).hexdigest()
+    assert has_digest(path, digest)
+    with monkeypatch.context() as patch:
+        patch.setattr(cache_checks, "sha256_of", lambda path: "read again")
+        assert has_digest(path, digest)
+        patch.setattr(cache_checks, "_boot_minute", lambda: 0)
+        assert not has_digest(path, digest)
+    damage(path, "garbage inside")
+    assert not has_digest(path, digest)
