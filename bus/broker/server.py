@@ -43,6 +43,8 @@ STOP_S = 10.0
 """Seconds for a broker to stop after SIGTERM, before it is killed."""
 LOCK_S = 0.5
 """Seconds to wait for a locked store, because the broker of a killed process may still be stopping."""
+_LOCK = "lock"
+OTHER_BROKER_PORT = "choose another port for the broker, or 0 for a free one"
 MEMBER_PREFIX = "fedbus-"
 """Begins the names of the brokers in a cluster on one machine."""
 _CONFIG = "nats-server.conf"
@@ -236,7 +238,7 @@ async def embedded_server(
     _CONFIGS.check(store / _CONFIG)
     async with _locked(store) as lock:
         if port:
-            check_port_free(host, port, hint="choose another port for the broker, or 0 for a free one")
+            check_port_free(host, port, hint=OTHER_BROKER_PORT)
         if passwords:
             token = ""
         elif not token:
@@ -296,24 +298,34 @@ def find_nats_server() -> str:
 async def _locked(store: Path) -> AsyncIterator[int]:
     """Create the store, hold its lock until the end of the block, and yield the lock's file descriptor."""
     await asyncio.to_thread(private_folder, store)
-    lock = os.open(store / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+    lock = os.open(store / _LOCK, os.O_RDWR | os.O_CREAT, 0o600)
     try:
-        for _ in range(int(LOCK_S / _POLL_S)):
-            if try_lock(lock, required=True):
-                break
-            await asyncio.sleep(_POLL_S)
-        else:
-            holder = os.pread(lock, 32, 0).decode(errors="replace").strip() or "unknown"
-            raise StoreLockedError(
-                f"{store} is in use by process {holder}",
-                hint="fedbus is already running here: `fedbus dashboard` prints its address. Stop it before you "
-                "upgrade. To run a second one, use another --store",
-            )
+        await _take(lock, store)
         os.ftruncate(lock, 0)
         os.pwrite(lock, str(os.getpid()).encode(), 0)
         yield lock
     finally:
         os.close(lock)
+
+
+async def _take(lock: int, store: Path) -> None:
+    for _ in range(int(LOCK_S / _POLL_S)):
+        if try_lock(lock, required=True):
+            return
+        await asyncio.sleep(_POLL_S)
+    holder = os.pread(lock, 32, 0).decode(errors="replace").strip() or "unknown"
+    raise StoreLockedError(
+        f"{store} is in use by process {holder}",
+        hint="fedbus is already running here: `fedbus dashboard` prints its address. Stop it before you "
+        "upgrade. To run a second one, use another --store",
+    )
+
+
+async def check_store_free(store: Path) -> None:
+    """Raise StoreLockedError if a broker uses this folder. Change nothing."""
+    # Any other fault is reported when the broker starts.
+    with contextlib.suppress(OSError), (store / _LOCK).open("r+b") as lock:
+        await _take(lock.fileno(), store)
 
 
 def _load_or_create(path: Path, create: Callable[[], str]) -> str:

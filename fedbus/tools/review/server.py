@@ -21,6 +21,8 @@ from fedbus.agents.gateway.transport.static_files import DashboardFiles
 from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
 from fedbus.agents.runtime.web import Listener, listening, serving
 from fedbus.bus.errors import PortTakenError
+from fedbus.bus.process.folder_locks import LOCK_PREFIX
+from fedbus.bus.process.systems import lock_file
 from fedbus.data.wording import some_of
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.label_list import LabelList
@@ -71,7 +73,7 @@ def _refusal(request: Request, token: str) -> Response | None:
 async def review_page(labels: LabelList) -> AsyncIterator[str]:
     """Serve the page within the block, and yield its address with a new token.
 
-    Raises LabelListError if the list has no photos, or the page is not built.
+    Raises LabelListError if the list has no photos or is being served, or if the page is not built.
     """
     if not labels.exists():
         lists = sorted(str(store.with_suffix(".csv")) for store in ReviewSettings().review_folder.glob("*.sqlite"))
@@ -87,9 +89,19 @@ async def review_page(labels: LabelList) -> AsyncIterator[str]:
     if not (PAGE / REVIEW_PAGE).is_file():
         raise LabelListError("the review page is not built", hint=f"{missing_page_hint()}, or edit {labels.path}")
     token = secrets.token_urlsafe(16)
-    with _listening(labels) as listener:
+    with _only_page(labels), _listening(labels) as listener:
         async with serving(application(labels, token), listener, stop=asyncio.Event()):
             yield f"{listener.url}/{REVIEW_PAGE}#token={token}"
+
+
+@contextmanager
+def _only_page(labels: LabelList) -> Iterator[None]:
+    """Refuse a second page. It would replace the list's port, and so cut a browser off from its unsaved labels."""
+    with lock_file(labels.path.with_name(f"{LOCK_PREFIX}-{labels.path.stem}")) as is_locked:
+        if not is_locked:
+            hint = "open the address that it has printed, or stop it with Ctrl-C"
+            raise LabelListError(f"another command serves the review of {labels.path}", hint=hint)
+        yield
 
 
 @contextmanager

@@ -105,7 +105,7 @@ def _skipped_in(sources: RunSources) -> str:
     """Return a sentence on the rows and files that gave no example, or an empty text if there are none."""
     folders = dict.fromkeys(folder for folder in (sources.users, sources.evaluated_on) if folder.is_dir())
     skipped = [entry for folder in folders for entry in without_copies(manifest_in(folder)).skipped]
-    if not skipped:
+    if not skipped or sources.are_skipped_listed:
         return ""
     users = manifest_in(sources.users)
     things = "rows or files" if users.image is None else "images"

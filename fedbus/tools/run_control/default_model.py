@@ -15,6 +15,9 @@ from fedbus.artifacts.suggested_build import build_command, build_suggested, des
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, load_dataset
 from fedbus.data.wording import OTHER_DATA
 
+MODEL_FOLDER = "model"
+"""Folder of a suggested model, beside the datasets ``users`` and ``held_out``."""
+
 
 def ensure_artifacts(
     data: Path,
@@ -46,7 +49,7 @@ def ensure_artifacts(
         hint = f"prepare a folder with a subfolder for each class, or pass the labels in Python: see {OTHER_DATA}"
         raise ExportError(f"{data} has no labels, and a model has at least two classes", hint=hint)
     # A dataset named "users" shares its parent folder with the held-out one, and the model joins them there.
-    folder = data.parent / "model" if data.name == USERS else data.parent / f"{data.resolve().name}-model"
+    folder = data.parent / MODEL_FOLDER if data.name == USERS else data.parent / f"{data.resolve().name}-model"
     if is_temporary:
         built = build_suggested(data, folder, stage=stage, command=build_command(Path(USERS), Path(folder.name)))
         description, _advice = describe_suggested(built, data, folder)

@@ -7,7 +7,7 @@ the bus.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -47,6 +47,7 @@ class RunSources:
             not used.
         true_labels: those that replace the labels of the run's labeller.
         complete_rows: whether the run is compared with a linear model, and so has only that model's test rows.
+        are_skipped_listed: whether the requester has just seen which rows and files gave no example.
     """
 
     artifacts: Path = DEFAULT_ARTIFACTS
@@ -58,6 +59,7 @@ class RunSources:
     code: OwnCode | None = None
     true_labels: tuple[TrueLabel, ...] = ()
     complete_rows: bool = False
+    are_skipped_listed: bool = field(default=False, compare=False, repr=False)
 
     @property
     def datasets(self) -> tuple[Path, ...]:

@@ -116,6 +116,13 @@ async def serve_site(
             raise GatewayRefusedError(error.message, hint=_NEW_TOKEN) from None
 
 
+def check_not_running(folder: Path) -> None:
+    """Raise WrongUsageError if a site runs in this folder. Reading large data first would take minutes."""
+    if (folder / SENT_LOG).is_file():
+        with _locked(folder):
+            pass
+
+
 @contextlib.contextmanager
 def _locked(folder: Path) -> Iterator[None]:
     """Create the log of sent messages. Its lock keeps a second process out of the site's folder."""

@@ -20,6 +20,9 @@ from fedbus.tools.simulation.blocking import run_to_end
 class PreparationListener:
     """Reports what the preparation of a run does. This class passes lines to ``say``, and shows no progress."""
 
+    lists_skipped_files = False
+    """Whether ``prepared`` lists all that gave no example, so that no notice of the run has to."""
+
     def __init__(self, say: Callable[[str], object] = lambda line: None) -> None:
         self._say = say
 

@@ -23,6 +23,7 @@ from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, reso
 from fedbus.tools.starting.fit_run import read_fit
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.plan_run import PlanAtSites, check_plan_sources, names_plan
+from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.server_run import RunOnServer
@@ -75,6 +76,9 @@ class RunPreparer:
                 return resolve(request.draft, request.folder, request.origin)
         kind = self._kind_of(request)
         run = kind.prepare(request)
+        is_converted = kind is self._on_server and is_raw(request.source(fields.DATA))
+        if is_converted and self._workspace.listener.lists_skipped_files:
+            run = replace(run, sources=replace(run.files, are_skipped_listed=True))
         before_labels(run)
         kind.label(run)
         return run

@@ -36,7 +36,7 @@ from fedbus.tools.run_control.pretrained_input import check_input
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.photo_sides import Division, Photos
 
-_STAMP = ".fedbus-photos"
+STAMP = ".fedbus-photos"
 """File beside the datasets, with a digest of the paths, sizes and times of the files that they were made from."""
 
 
@@ -129,8 +129,8 @@ def _forget_changed_photos(preparation: Preparation) -> None:
             with suppress(OSError):
                 status = path.stat()
                 digest.update(repr((path.absolute(), status.st_size, status.st_mtime_ns, status.st_ino)).encode())
-    stamp = preparation.out / _STAMP
-    if stamp.is_file() and stamp.read_text() != digest.hexdigest():
+    stamp = preparation.out / STAMP
+    if stamp.is_file() and stamp.read_text(errors="replace") != digest.hexdigest():
         for folder in dataset_folders(preparation.out, both=True):
             remove_dataset(folder)
     preparation.out.mkdir(parents=True, exist_ok=True)

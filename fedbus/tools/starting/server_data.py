@@ -227,9 +227,10 @@ class ServerData:
             partition=scheme or RunSources.partition,
         )
         if chosen != expected:
-            self._workspace.note_once(
-                f"{data} has {number_of(len(dataset.entries), 'examples', commas=False)}: {chosen}"
-            )
+            # A converted dataset may be deleted again.
+            name = dataset.name if self._is_converted(data) else data
+            count = number_of(len(dataset.entries), "examples", commas=False)
+            self._workspace.note_once(f"{name} has {count}: {chosen}")
 
         request = request.changed(fields.USERS.to(chosen.users), fields.EXAMPLES_PER_USER.to(chosen.examples))
         return request if scheme else request.changed(fields.PARTITION.to(chosen.partition))

@@ -12,13 +12,36 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 
 from fedbus.bus.broker.cluster import choose_members, store_of
-from fedbus.bus.broker.server import EmbeddedServer, Member, embedded_server
+from fedbus.bus.broker.free_port import check_port_free
+from fedbus.bus.broker.server import (
+    OTHER_BROKER_PORT,
+    EmbeddedServer,
+    Member,
+    check_store_free,
+    embedded_server,
+    find_nats_server,
+)
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 
+BROKER_FOLDER = "nats"
+EDGE_BROKER_FOLDER = "link"
 BROKER_PAUSE_S = 0.5
 """Seconds before a broker that exited is restarted, so that repeated exits do not keep a CPU busy."""
 log = logging.getLogger(__name__)
+
+
+def check_brokers(store: Path, port: int = 0, cluster: int = 1) -> None:
+    """Raise a FedbusError if brokers cannot start in the store of an instance. Change nothing.
+
+    A single broker, the members of a cluster and an edge's broker each have a folder, but share the other files.
+    """
+    find_nats_server()
+    for folder in (*store.glob(f"{BROKER_FOLDER}*"), store / EDGE_BROKER_FOLDER):
+        asyncio.run(check_store_free(folder))
+    if port:
+        for index in range(cluster):
+            check_port_free("127.0.0.1", port + index, hint=OTHER_BROKER_PORT)
 
 
 @contextlib.asynccontextmanager

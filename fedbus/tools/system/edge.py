@@ -20,7 +20,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.payload import EDGE
-from fedbus.tools.system.brokers import keep_broker
+from fedbus.tools.system.brokers import EDGE_BROKER_FOLDER, keep_broker
 from fedbus.tools.system.local_system import System, gateway_environment
 from fedbus.tools.system.processes import supervisor
 
@@ -78,7 +78,7 @@ async def running_edge(
     earlier_token = agreed.join_token if agreed else ""
     join_token = earlier_token or secrets.token_urlsafe(16)
     ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
-    async with background(keep_broker(store / "link", 0, passwords, ready, hubs=hubs)):
+    async with background(keep_broker(store / EDGE_BROKER_FOLDER, 0, passwords, ready, hubs=hubs)):
         connection = InstanceInfo(nats_url=(await ready).url, passwords=passwords, join_token=join_token)
         environment = {
             variable(SiteSettings, "folder"): str(folder.absolute()),

@@ -32,7 +32,7 @@ from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR
 from fedbus.tools.system import AGENTS
-from fedbus.tools.system.brokers import running_brokers
+from fedbus.tools.system.brokers import BROKER_FOLDER, check_brokers, running_brokers
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.launching import OWN, launcher
 from fedbus.tools.system.local_clients import client_commands
@@ -44,6 +44,7 @@ GATEWAY_READY_S = 60.0
 """Seconds in which the gateway must start. Importing its modules takes about one, and much longer on a busy machine."""
 BROKER_READY_S = 20.0
 """Seconds in which a started broker must answer. The members of a cluster elect a leader first."""
+_OTHER_PORT = "choose another port with --port, or --port 0 for a free one"
 
 
 class GatewayNotReadyError(FedbusError):
@@ -144,7 +145,8 @@ class System:
 
 def files_of_system(store: Path) -> list[Path]:
     """Return the files and folders that a system with one broker has created in its store."""
-    names = ("nats", "spool", "data", "cache", "browsers", HELPERS, GATEWAY_FILE, FILE_NAME, f"{FILE_NAME}.*.new")
+    folders = (BROKER_FOLDER, "spool", "data", "cache", "browsers", HELPERS)
+    names = (*folders, GATEWAY_FILE, FILE_NAME, f"{FILE_NAME}.*.new")
     return [path for name in names for path in store.glob(name)]
 
 
@@ -159,7 +161,7 @@ def gateway_environment(store: Path, host: str, port: int) -> dict[str, str]:
         HostUnusableError: ``host`` is not an address of this machine, and ``port`` is not 0.
     """
     if port:
-        check_port_free(host, port, hint="choose another port with --port, or --port 0 for a free one")
+        check_port_free(host, port, hint=_OTHER_PORT)
     port = port or _previous_port(store, host)
     (store / GATEWAY_FILE).unlink(missing_ok=True)
     return {
@@ -210,6 +212,30 @@ async def make_streams(connection: InstanceInfo, *, replicas: int | None = None,
     await upgrade_broker(settings, wait_s=BROKER_READY_S, has_new_agents=has_new_agents)
 
 
+def check_start(
+    store: Path,
+    *,
+    gateway_port: int = 0,
+    host: str = "127.0.0.1",
+    nats_port: int = 0,
+    cluster: int = 1,
+    edges_port: int | None = None,
+    metrics_ports: Sequence[int] = (),
+) -> None:
+    """Raise those errors of ``running_system`` that can be known in advance. Call it before anything is written."""
+    check_environment()
+    check_tracing()
+    check_brokers(store, nats_port, cluster)
+    if gateway_port:
+        check_port_free(host, gateway_port, hint=_OTHER_PORT)
+    if edges_port:
+        for index in range(cluster):
+            check_port_free(host, edges_port + index, hint="choose another port with --sites")
+    for port in metrics_ports:
+        hint = f"choose another --metrics-port; it needs {len(metrics_ports)} free ports in a row"
+        check_port_free(metrics_host(), port, hint=hint)
+
+
 @contextlib.asynccontextmanager
 async def running_system(
     store: Path,
@@ -235,7 +261,7 @@ async def running_system(
         host: address on which the gateway listens.
         agreed: connection data of an earlier start, whose broker passwords and client token are used again. Without it,
             new ones are generated. The variable ``FEDBUS_GATEWAY_JOIN_TOKEN`` overrides the token.
-        metrics_port: see ``System``.
+        metrics_port: see ``System``. Only ``check_start`` checks that these ports are free.
         cluster: number of brokers. Each stores every stream, unless ``FEDBUS_REPLICAS`` sets another number of copies.
             The first broker uses ``nats_port``, and the others use the ports after it.
         edges_port: port on ``host`` where brokers of edge sites may connect to the first broker. The other brokers of a
@@ -264,13 +290,9 @@ async def running_system(
     edges = None if edges_port is None else (host, edges_port)
     async with (
         launcher() as children,
-        running_brokers(store / "nats", nats_port, passwords, cluster, edges) as nats_url,
+        running_brokers(store / BROKER_FOLDER, nats_port, passwords, cluster, edges) as nats_url,
     ):
         environment = gateway_environment(store, host, gateway_port)
-        if metrics_port:
-            for index in range(len(names)):
-                hint = f"choose another --metrics-port; it needs {len(names)} free ports in a row"
-                check_port_free(metrics_host(), metrics_port + index, hint=hint)
         connection = InstanceInfo(nats_url=nats_url, passwords=passwords, join_token=join_token)
         await make_streams(connection, replicas=cluster if cluster > 1 else None, has_new_agents=True)
         async with supervisor(children) as processes:

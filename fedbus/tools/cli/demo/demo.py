@@ -35,13 +35,7 @@ from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import PreparationError
 from fedbus.tools.cli.demo.cached_labels import EarlierLabels, users_photos
-from fedbus.tools.cli.demo.demo_folder import (
-    LOG_FOLDER,
-    STATE_FOLDER,
-    demo_folder,
-    keep_or_restart,
-    remove_earlier_logs,
-)
+from fedbus.tools.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, DemoFolder, demo_folder, remove_earlier_logs
 from fedbus.tools.cli.demo.demo_objects import store_for_demo
 from fedbus.tools.cli.demo.demo_outputs import write_results
 from fedbus.tools.cli.demo.demo_room import check_demo_room
@@ -76,7 +70,7 @@ from fedbus.tools.starting.request import DEMO, RunRequest
 from fedbus.tools.starting.server_run import check_sources
 from fedbus.tools.system.chromium import check_page, find_chromium
 from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_system import running_system
+from fedbus.tools.system.local_system import check_start, running_system
 
 NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
 """This message names no command, because other commands do not find the gateway of a demo."""
@@ -113,8 +107,8 @@ def demo(
 ) -> None:
     """Train once on this machine, and write a report. Exit with 0 if the run completed.
 
-    This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, the same command
-    continues.
+    This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, or an error
+    does, the same command continues.
     """
     request = with_teacher_and_student(request_of(options, conventions=DEMO))
     data = options["data"]
@@ -143,7 +137,8 @@ def demo(
     keep_freed_memory()
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
     with demo_folder(out, request.draft.as_tables()) as folder, ExitStack() as until_start:
-        run, out, continues = folder
+        out = folder.out
+        check_start(out / STATE_FOLDER, gateway_port=port)
         # A labeller must also label the held-out examples of data that are not prepared yet, which adds to the expected
         # time.
         labels_held_out = is_raw(data) and labelling.provider != "truth"
@@ -155,7 +150,7 @@ def demo(
             follows_review = any(true.is_reviewed for true in prepared.files.true_labels)
             # With one pass, other names of classes need no new pass either.
             has_features = is_one_pass and not mix.browser and earlier_labels.knows_most_of(prepared.files.users)
-            if continues or follows_review or has_features:
+            if folder.continues or follows_review or has_features:
                 return
             if expected := expected_time(
                 prepared.config, prepared.files, mix, labels_held_out=labels_held_out, is_one_pass=is_one_pass
@@ -185,14 +180,13 @@ def demo(
         read = read_sources(config, sources, verify_model=False)
         passes = passing_photos(read, labelling) if is_one_pass else nullcontext()
         del read
-        if not keep_or_restart(folder, sources):
+        if not folder.keep_or_restart(sources):
             remove_earlier_logs(out)
         work = _demo(
-            run,
+            folder,
             config,
             sources,
             mix,
-            out,
             threads=threads,
             port=port,
             is_pretrained=bool(model),
@@ -203,7 +197,7 @@ def demo(
         if status is None:
             # The demo was interrupted. Exiting inside this block makes ``demo_folder`` keep the broker's data.
             errors.print(
-                f"{run}: stopped. Its logs are in {out / LOG_FOLDER}. Type the same command to continue.",
+                f"{folder.run}: stopped. Its logs are in {out / LOG_FOLDER}. Type the same command to continue.",
                 soft_wrap=True,
             )
             raise typer.Exit(INTERRUPTED)
@@ -246,11 +240,10 @@ def default_clients(browsers: int = 2) -> ClientMix:
 
 
 async def _demo(
-    run: str,
+    folder: DemoFolder,
     config: RunConfig,
     sources: RunSources,
     mix: ClientMix,
-    out: Path,
     *,
     threads: int | None,
     port: int,
@@ -259,6 +252,7 @@ async def _demo(
     on_started: Callable[[], None],
 ) -> str:
     """Run the demo and return the run's final status."""
+    run, out = folder.run, folder.out
     logs = out / LOG_FOLDER
     _print(f"{run}: starting broker and agents; their logs are in {logs}")
     # The folder keeps the logins and tokens, so that a tab that stayed open during an interruption can continue.
@@ -272,11 +266,13 @@ async def _demo(
         started_clients = StartedClients(mix, logs, none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
             await _start_once(bus, run, config, sources, mix, finish_passes)
+            folder.note_start()
             on_started()
             # Erase the live display at the end, so that the summary stands out.
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
+            folder.note_results()
             saved, models, about_labels = await write_results(
                 bus, display.view, sources, mix, out, is_pretrained=is_pretrained
             )

@@ -46,6 +46,9 @@ def lesson(
         raise typer.BadParameter(
             f"{model} does not exist; to build the model there, add --prepare", param_hint="--model"
         )
+    if not prepare:
+        # Refuse a busy port before the build, which takes a minute.
+        _port(host, port)
     # This downloads and builds the model unless the folder has it already.
     model_folder.prepare(folder, report=print_notice)
     if prepare:

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
+from fedbus.bus.process.folder_locks import claimed
 from fedbus.data.wording import number_of
 from fedbus.tools.cli.experiments.experiment_display import simulate_and_show
 from fedbus.tools.cli.experiments.experiment_options import Central, MetricNames
@@ -65,16 +66,19 @@ def sweep(
     """
     # These options override the file.
     changes = {"metric": metric, CENTRAL: central, **Speed(together, engine, device).given()}
-    grid = read_sweep_file(file, short=short, preparer=RunPreparer(TerminalListener(print_progress)), changes=changes)
-    measure = choose_measure(grid.measures, [grid.runs], print_progress)
     folder = out or sweep_folder(file, short=short)
-    recordings = RunRecordings(folder / RUNS)
-    if dry_run:
-        _list(grid, recordings)
-        return
-    # Fail before simulating if the tables would replace files that fedbus did not write.
-    check_tables(folder)
     with contextlib.ExitStack() as stack:
+        # Before the data are prepared, which can take minutes and cost money.
+        stack.enter_context(claimed(None if dry_run else folder))
+        preparer = RunPreparer(TerminalListener(print_progress))
+        grid = read_sweep_file(file, short=short, preparer=preparer, changes=changes)
+        measure = choose_measure(grid.measures, [grid.runs], print_progress)
+        recordings = RunRecordings(folder / RUNS)
+        if dry_run:
+            _list(grid, recordings)
+            return
+        # Fail before simulating if the tables would replace files that fedbus did not write.
+        check_tables(folder)
         if dashboard:
             # Imported here, because a web server loads slowly.
             from fedbus.tools.experiments.dashboard import dashboard_of

@@ -43,9 +43,10 @@ from fedbus.tools.cli.watching.stall_monitor import report_stalled_runs
 from fedbus.tools.run_control.accountability import revoke_token
 from fedbus.tools.run_control.removals import restored_tokens
 from fedbus.tools.system import AGENTS
+from fedbus.tools.system.brokers import BROKER_FOLDER, check_brokers
 from fedbus.tools.system.chromium import check_clients
 from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_system import System, make_streams, metrics_host, running_system
+from fedbus.tools.system.local_system import System, check_start, make_streams, metrics_host, running_system
 from fedbus.tools.system.pruning import keep_pruning
 from fedbus.tools.system.settings import SystemSettings
 
@@ -156,6 +157,15 @@ def up(
         # Report an unusable key before anything is started.
         labelling.api_key()
     configure("up")
+    check_start(
+        store,
+        gateway_port=port,
+        host=host,
+        nats_port=nats_port,
+        cluster=cluster,
+        edges_port=edges_port,
+        metrics_ports=range(metrics_port, metrics_port + len(agents) + aggregators - 1) if metrics_port else (),
+    )
     if labelling.openai_api_key is not None:
         # Earlier versions cached the labels from OpenAI's vision model in the store. Copy them to the present cache.
         adopt_store(store, labelling.cache)
@@ -274,6 +284,7 @@ def broker(
 ) -> None:
     """Run only the broker, a nats-server, until Ctrl-C. Start the agents with fedbus agent."""
     configure("broker")
+    check_brokers(store, port, cluster)
     asyncio.run(until_interrupted(_broker(store, port, cluster)))
 
 
@@ -281,7 +292,7 @@ async def _broker(store: Path, port: int, cluster: int) -> None:
     """Run the brokers until one exits. Their passwords come from the store, which gets new ones on its first use."""
     connection = shared_connection(store)
     async with embedded_cluster(
-        store / "nats", choose_members(cluster), port=port, passwords=connection.passwords
+        store / BROKER_FOLDER, choose_members(cluster), port=port, passwords=connection.passwords
     ) as servers:
         connection = connection.model_copy(update={"nats_url": servers.url})
         connection.write(store)

@@ -42,6 +42,8 @@ class TerminalListener(PreparationListener):
     ``say`` prints the notes. They name settings as run files do, and ``spelled`` turns these names into options.
     """
 
+    lists_skipped_files = True
+
     def __init__(self, say: Callable[[str], None] = print_line) -> None:
         super().__init__(lambda line: say(spelled(line)))
 
@@ -74,6 +76,8 @@ class TerminalListener(PreparationListener):
         if not has_labels and isinstance(preparation.source, Path):
             remember_originals(preparation.source, data.manifests[0])
         data = replace(data, manifests=tuple(map(without_copies, data.manifests)))
+        # The datasets are deleted if the run does not start, or with the end of the command. So name no path.
+        data = replace(data, folders=tuple(Path(folder.name) for folder in data.folders))
         # Notes are plain sentences, so those on the split are recognised by the options that they mention.
         notes = [note for note in data.notes if re.search("--split|--user ", note)]
         # The first manifest is that of the training data. Its findings are warnings, with ``options`` that mend them.

@@ -38,7 +38,7 @@ from fedbus.tools.run_control.unused_examples import describe_unused
 from fedbus.tools.system.chromium import check_clients
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.edge import running_edge
-from fedbus.tools.system.local_system import System
+from fedbus.tools.system.local_system import System, check_start
 
 REPLACED = (
     "fedbus site join replaces edge sites: it needs no broker and sends no labels. See docs/sites/first_study.md."
@@ -110,6 +110,7 @@ def up(
     print_notice(SEEN_BY_EDGES)
     print_notice(REPLACED)
     store = folder / DEFAULT_STORE
+    check_start(store, gateway_port=port, host=host)
     system = running_edge(
         folder,
         hub,

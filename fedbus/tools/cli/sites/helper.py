@@ -58,8 +58,9 @@ def helper(
 
     The helper holds the seeds of the clients' masks. Once a round, it reveals their sum with noise.
     """
-    stored = HelperFolder(folder or DEFAULT_STORE / HELPERS / to_file_name(valid_token(name)), valid_token(name))
+    folder = folder or DEFAULT_STORE / HELPERS / to_file_name(valid_token(name))
     if print_key:
+        stored = HelperFolder(folder, valid_token(name))
         if stored.is_new:
             typer.echo(f"This key is new: {stored.path} had none. An existing helper needs its --folder.", err=True)
         typer.echo(stored.pin)
@@ -69,6 +70,7 @@ def helper(
     find = partial(_address, gateway, token, name)
     # Refuse an address that would expose the token at once, and not with each attempt to connect.
     find()
+    stored = HelperFolder(folder, valid_token(name))
     with stored.locked():
         log.info("clients pin this helper with %s; its keys are in %s", stored.pin, stored.path)
         asyncio.run(_serve(Helper(find, stored)))

@@ -35,7 +35,7 @@ from fedbus.tools.sites.full_disk import DiskFullError, wait_for_space
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.opening import first_summary, open_learner
 from fedbus.tools.sites.protections import Protections
-from fedbus.tools.sites.service import serve_site
+from fedbus.tools.sites.service import check_not_running, serve_site
 from fedbus.tools.sites.study_request import reading_lines
 
 
@@ -44,6 +44,8 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
     # Tests can make the site crash at named points. This rejects a misspelt name.
     check_crash_points()
     keep_freed_memory()
+    if address is not None:
+        check_not_running(out)
     setup = replace(setup, parsed=ParsedTables())
     if mapping := protections.values("map"):
         setup = _with_mapping(setup, mapping)

@@ -17,7 +17,7 @@ from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.messages import MAX_CORRECTIONS, Review
 from fedbus.tools.review.photos import photo_id
-from fedbus.tools.review.server import application
+from fedbus.tools.review.server import application, review_page
 from tests.support.label_lists import NAME, listed, random_photos
 
 PHOTOS = random_photos(3)
@@ -85,3 +85,10 @@ def test_the_command_creates_no_list_for_a_wrong_path(tmp_path: Path) -> None:
     result = CliRunner().invoke(app, ["review", str(tmp_path / "shop.csv")])
     assert isinstance(result.exception, LabelListError)
     assert list(tmp_path.iterdir()) == []
+
+
+async def test_a_second_review_of_a_list_is_refused() -> None:
+    labels = await listed(PHOTOS)
+    async with review_page(labels):
+        with pytest.raises(LabelListError, match="another command"):
+            await review_page(labels).__aenter__()

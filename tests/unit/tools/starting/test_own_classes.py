@@ -27,7 +27,7 @@ from fedbus.data.image_format import Resizing
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_sources
-from fedbus.tools.cli.demo.demo_folder import STATE_FOLDER, demo_folder
+from fedbus.tools.cli.demo.demo_folder import demo_folder
 from fedbus.tools.experiments.sides import both_sides
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.run_control.data_defaults import partition_of_all
@@ -339,15 +339,12 @@ def test_unsorted_test_photos_are_held_out_beside_sorted_ones_for_training(tmp_p
 
 def test_a_demo_does_not_continue_after_its_classes_were_edited(tmp_path: Path) -> None:
     classes = tmp_path / "classes.csv"
-    record = tmp_path / STATE_FOLDER / "command.json"
-    no_process = 2**31 - 1
     continued = []
     for rows in ("a,x\nb,y", "a,x\n\nb,y\n", "a,x\nb,z", "b,z\na,x"):
         classes.write_text(f"name,description\n{rows}")
         with suppress(typer.Exit), demo_folder(tmp_path, {"sources": {"classes": [str(classes)]}}) as demo:
             continued.append(demo.continues)
             raise typer.Exit
-        record.write_text(json.dumps(json.loads(record.read_text()) | {"process": no_process}))
     assert continued == [False, True, False, False]
 
 
