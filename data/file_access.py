@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import NamedTuple
 
+from fedbus.bus.process.folder_listing import ListedPath, walk
+from fedbus.data.wording import Note, printable, short
+
+SHOWN_PATH = 200
+"""Characters of a skipped path that a message shows."""
 _SYSTEM_NAMES = {
     *("__macosx", "@eadir", "@recycle", "#recycle", "$recycle.bin", "system volume information", "lost+found"),
     *("thumbs.db", "ehthumbs.db", "desktop.ini", "icon\r"),
 }
 """Lower-case names of files and folders that macOS, Windows, Linux and network drives add to people's folders."""
-
-
-class ListedPath(NamedTuple):
-    """A file if `problem` is empty. Otherwise a folder whose files could not be listed, for the reason in `problem`."""
-
-    path: Path
-    problem: str = ""
 
 
 def is_hidden(name: str) -> bool:
@@ -30,49 +26,25 @@ def is_hidden(name: str) -> bool:
 def files_below(
     folder: Path, *, leave_out: Path | None = None, hidden: Callable[[Path], None] = lambda path: None
 ) -> Iterator[ListedPath]:
-    """Yield the files below a folder, sorted by name. The files of a folder come before those of its subfolders.
+    """Yield what `walk` does, without hidden and system files and folders.
 
-    Links to folders are followed. A link to one of its own parent folders is yielded with a problem instead. The folder
-    `leave_out` is skipped.
-
-    Hidden and system files and folders are skipped as well. `hidden` is called with the path of each, but not with the
-    content of such a folder. The name of `folder` itself does not matter.
+    `hidden` is called with the path of each of these, but not with the content of such a folder. The name of `folder`
+    itself does not matter.
     """
-    yield from _below(folder, leave_out.resolve() if leave_out else None, (), hidden)
 
-
-def _below(
-    folder: Path, leave_out: Path | None, parents: tuple[Path, ...], hidden: Callable[[Path], None]
-) -> Iterator[ListedPath]:
-    """List a folder recursively. `parents` are the resolved folders above it, which reveal a cycle of links."""
-    real = folder.resolve()
-    if real == leave_out:
-        return
-    if real in parents:
-        yield ListedPath(folder, "a link to one of its parent folders")
-        return
-    try:
-        with os.scandir(folder) as scan:
-            entries = sorted(scan, key=lambda entry: entry.name)
-    except OSError as error:
-        yield ListedPath(folder, f"a folder that cannot be read: {error.strerror}")
-        return
-    folders = []
-    for entry in entries:
-        path = Path(entry.path)
-        if is_hidden(entry.name):
+    def skips(path: Path) -> bool:
+        if is_hidden(path.name):
             hidden(path)
-        elif _is_folder(entry):
-            folders.append(path)
-        else:
-            yield ListedPath(path)
-    for path in folders:
-        yield from _below(path, leave_out, (*parents, real), hidden)
-
-
-def _is_folder(entry: os.DirEntry[str]) -> bool:
-    try:
-        return entry.is_dir()
-    except OSError:
-        # Yield a link to itself, or to a target without access rights, as a file. Reading it reports the problem.
+            return True
         return False
+
+    return walk(folder, skips=skips, leave_out=leave_out)
+
+
+def listable_files(folder: Path, *, leave_out: Path | None, note: Note) -> Iterator[Path]:
+    """Yield the files of `files_below` that have no problem, and pass a sentence on each other path to `note`."""
+    for path, problem in files_below(folder, leave_out=leave_out):
+        if problem:
+            note(f"skipped {short(printable(path.relative_to(folder).as_posix()), SHOWN_PATH)}: {problem}")
+        else:
+            yield path

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path, PurePosixPath, PureWindowsPath
 from typing import IO, NamedTuple
 
+from fedbus.bus.process.folder_listing import MAX_DEPTH
 from fedbus.bus.process.systems import is_valid_name
 from fedbus.data.compression import MAX_RATIO
 from fedbus.data.errors import ArchiveError
@@ -226,6 +227,11 @@ def _path_of(name: str, archive: str) -> PurePosixPath:
         raise ArchiveError(
             f"{archive} has a file that would be written outside its folder: {quoted(printable(name))}",
             hint="pack the folder again, with paths relative to it",
+        )
+    if len(path.parents) - 1 > MAX_DEPTH:
+        raise ArchiveError(
+            f"{archive} has a file more than {MAX_DEPTH} folders deep: {quoted(printable(name))}",
+            hint="move it up, and pack the folder again",
         )
     # On Windows, this also refuses a backslash or a drive within the path, which would lead out of the folder.
     if not all(map(is_valid_name, path.parts)):

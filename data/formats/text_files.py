@@ -9,7 +9,7 @@ from pathlib import Path
 
 from fedbus.data.encodings import ENCODING_HINT, decode
 from fedbus.data.errors import TextError, reading
-from fedbus.data.file_access import files_below
+from fedbus.data.file_access import listable_files
 from fedbus.data.formats.chats import chat_speeches
 from fedbus.data.formats.plays import Speech, play_speeches
 from fedbus.data.wording import Note, number_of, printable
@@ -46,7 +46,7 @@ def read_texts(
     speaker_pattern = user_pattern(speaker) if speaker else None
     files = [source]
     if source.is_dir():
-        files = [entry.path for entry in files_below(source, leave_out=leave_out)]
+        files = list(listable_files(source, leave_out=leave_out, note=note))
     contents: dict[Path, str] = {}
     for file in files:
         with reading(file, TextError, OSError, ValueError, LookupError, hint=ENCODING_HINT):

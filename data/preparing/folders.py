@@ -15,7 +15,7 @@ from pathlib import Path
 from fedbus.bus.process.systems import shell_word
 from fedbus.data.encodings import is_text
 from fedbus.data.errors import PreparationError
-from fedbus.data.file_access import files_below
+from fedbus.data.file_access import listable_files
 from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.conversion_hints import converting
 from fedbus.data.formats.mnist import is_mnist_images, read_mnist_folder
@@ -59,10 +59,18 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
     """
 
     def files() -> Iterable[Path]:
-        return (file.path for file in files_below(folder, leave_out=leave_out))
+        return listable_files(folder, leave_out=leave_out, note=skipped.setdefault)
 
+    skipped: dict[str, None] = {}
     first_files = list(islice(files(), _LISTED_FILES))
+    if not first_files:
+        message = f"{folder} has no file that can be read; {min(skipped, default='it is empty')}"
+        raise PreparationError(message, hint="name the folder that has the files")
     has_images = any(map(_is_image, first_files))
+    if not has_images:
+        # The manifest of images lists what was skipped.
+        for _ in listable_files(folder, leave_out=leave_out, note=note):
+            pass
 
     # 1. MNIST or CIFAR. In a folder with image files, only the top level is searched for them.
     candidates = first_files

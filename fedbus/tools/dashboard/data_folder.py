@@ -344,7 +344,9 @@ def safe_path(path: str) -> PurePosixPath:
         UploadError: the path would leave the folder, or no file can have it.
     """
     parts = path.split("/")
-    is_long = len(parts) > MAX_DEPTH or any(len(part.encode("utf-8", "surrogatepass")) > MAX_PART for part in parts)
+    if len(parts) > MAX_DEPTH:
+        raise UploadError(f"{_short(path)} is {MAX_DEPTH} or more folders deep", hint="move it up")
+    is_long = any(len(part.encode("utf-8", "surrogatepass")) > MAX_PART for part in parts)
     if is_long or "\0" in path or any(part in ("", ".", "..") for part in parts):
         raise UploadError(f"a file cannot be stored under the name {_short(path)}", hint="rename it")
     return PurePosixPath(path)

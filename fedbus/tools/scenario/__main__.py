@@ -112,6 +112,9 @@ def main() -> None:
     except FedbusError as error:
         errors.print(as_options(error.with_hint), soft_wrap=True)
         sys.exit(1)
+    except OSError as error:
+        errors.print(f"{error.filename or 'cannot write'}: {error.strerror}", soft_wrap=True)
+        sys.exit(1)
     except KeyboardInterrupt:
         sys.exit(INTERRUPTED)
     console.print(shlex.join(["fedbus", *command]), soft_wrap=True)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import threading
 from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from fedbus.bus.process.folder_listing import TangledLinksError, walk
 from fedbus.tools.sites.audit import SENT_LOG
 
 if TYPE_CHECKING:
@@ -46,8 +46,11 @@ def _files(path: Path) -> Iterator[Path]:
     """Yield a file, or those of a folder. The site's own records may lie among them, and do not count."""
     if not path.is_dir():
         yield path
-    for parent, folders, names in os.walk(path, followlinks=True):
-        folders[:] = [name for name in folders if not name.startswith(".")]
-        for name in names:
-            if not (name.startswith(".") or name.endswith(_LOGS)):
-                yield Path(parent, name)
+        return
+    # Reading the data reports such links, and their stamp still changes when they are removed.
+    with contextlib.suppress(TangledLinksError):
+        yield from (listed.path for listed in walk(path, skips=_is_not_data) if not listed.problem)
+
+
+def _is_not_data(path: Path) -> bool:
+    return path.name.startswith(".") or (path.name.endswith(_LOGS) and not path.is_dir())

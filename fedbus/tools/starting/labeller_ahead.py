@@ -25,6 +25,7 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.model_input import ModelInput, read_model_input
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.errors import ImageFileError
+from fedbus.data.file_access import files_below
 from fedbus.data.formats.part_names import TEST
 from fedbus.data.image_format import Resizing
 from fedbus.data.image_processors import FILE_NAME
@@ -75,7 +76,8 @@ def _input_of(model: str) -> ModelInput:
 def _images(folder: Path, expected: ModelInput) -> Iterator[NDArray[np.uint8]]:
     """Yield the photos with the pixels that the datasets will have, by which the cache finds their labels."""
     # The demo itself labels the held-out photos, so they come last.
-    for path in sorted(folder.rglob("*"), key=lambda path: (path.is_relative_to(folder / TEST), path)):
+    paths = (file.path for file in files_below(folder))
+    for path in sorted(paths, key=lambda path: (path.is_relative_to(folder / TEST), path)):
         if path.suffix.lower() in image_suffixes() and path.is_file():
             with suppress(ImageFileError):
                 yield read_image(path, expected.image, Resizing())

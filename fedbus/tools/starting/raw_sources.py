@@ -204,7 +204,7 @@ def may_have_photos(source: Path) -> bool:
 
 
 def _has_photos(source: Path) -> bool:
-    return source.is_dir() and any(path.suffix.lower() in image_suffixes() for path in source.rglob("*"))
+    return source.is_dir() and any(file.path.suffix.lower() in image_suffixes() for file in files_below(source))
 
 
 def _text_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | None:

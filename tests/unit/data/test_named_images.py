@@ -6,8 +6,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from fedbus.bus.process.folder_listing import ListedPath
 from fedbus.data.errors import ImageFileError, QuestionError, TableError
-from fedbus.data.file_access import ListedPath, files_below
+from fedbus.data.file_access import files_below
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.images.writing import Target, prepare

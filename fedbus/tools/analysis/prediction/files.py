@@ -5,7 +5,8 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
-from fedbus.data.file_access import ListedPath, files_below
+from fedbus.bus.process.folder_listing import ListedPath
+from fedbus.data.file_access import files_below
 from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.wording import printable
 

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedbus.data.dataset import DatasetManifest
-from fedbus.data.wording import OTHER_DATA, and_more, number_of, printable, some_of
+from fedbus.data.file_access import SHOWN_PATH
+from fedbus.data.wording import OTHER_DATA, and_more, number_of, printable, short, some_of
 from fedbus.tools.cli.shared.console import console, print_warnings
 from fedbus.tools.run_control.prepared_data import PreparedData
 
@@ -55,7 +56,7 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         seen = {entry.label for entry in manifest.entries}
         print_names("  no example of:", [name for name in manifest.classes if name not in seen])
     for skipped in manifest.skipped[:SHOWN_NAMES]:
-        print_line(f"  skipped {skipped.source}: {skipped.reason}")
+        print_line(f"  skipped {short(skipped.source, SHOWN_PATH)}: {skipped.reason}")
     if rest := and_more(manifest.skipped, SHOWN_NAMES):
         print_line(f"  {rest}; the manifest lists all")
 
