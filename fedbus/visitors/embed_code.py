@@ -6,6 +6,8 @@ from html import escape
 
 PAGE_CLIENTS = 200
 """Default limit for the clients of the public token in a page, so that the gateway keeps room for other clients."""
+_LOAD_AGAIN = "setTimeout(() => import(this.src + '?' + Date.now()).catch(this.onerror.bind(this)), 5000)"
+"""Loads the script once the gateway is back. A browser imports no failed address again, so each try has its own."""
 
 
 def embed_code(gateway: str, token: str, *, owner: str, policy: str = "") -> list[str]:
@@ -21,6 +23,6 @@ def embed_code(gateway: str, token: str, *, owner: str, policy: str = "") -> lis
     values = {"gateway": gateway, "token": token, "owner": owner, "policy": policy}
     attributes = " ".join(f'{name}="{escape(value)}"' for name, value in values.items())
     return [
-        f'<script type="module" src="{escape(gateway)}/client-element.js"></script>',
+        f'<script type="module" src="{escape(gateway)}/client-element.js" onerror="{_LOAD_AGAIN}"></script>',
         f"<fedbus-client {attributes}></fedbus-client>",
     ]

@@ -14,15 +14,28 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Request, Response, expect
 
+from fedbus.bus.schemas.tokens import id_of
+from fedbus.visitors.embed_code import embed_code
 from tests.browser.any_page import EXAMPLES, PERCEPTRON, School, school_with_site
 from tests.browser.test_element import button, check_accessibility, hinted, page_with, pictures
-from tests.browser.test_visitors_in_any_page import part, start
+from tests.browser.test_visitors_in_any_page import RECORDS, delete_all, part, start
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 MAX_UNUSED_BYTES = 20_000
 STRICT_POLICY = (
     "default-src 'none'; script-src {http} blob: 'wasm-unsafe-eval'; worker-src blob:; connect-src {http} {ws}"
 )
+AS_RELEASED = """() => new Promise((resolve) => (indexedDB.open('fedbus-visitor').onsuccess = ({ target }) => {
+  const store = target.result.transaction('kept', 'readwrite').objectStore('kept');
+  store.openCursor().onsuccess = ({ target: { result: cursor } }) => {
+    const { runStart, name, agreement, tab, entries } = cursor.value;
+    const use = { rounds: [1], countedIn: 1, wasWrong: false };
+    const sent = entries.map(({ id, label, index }) => ({ id, label, index, ...use }));
+    cursor.update({ runStart, name, agreement, tab, entries: sent, judged: 2, corrected: 0 });
+  };
+  store.transaction.oncomplete = () => resolve();
+}))"""
+"""Rewrites the stored ledger in the form of the first release, with all answers sent."""
 WITH_EARLY_WORDS = """<!doctype html><html lang="ar-EG" dir="rtl"><meta charset="utf-8"><title>Words</title>
 <fedbus-client token="TOKEN" loading="eager" owner="<b>Acme" policy=" java\tscript:alert(1)"
   words='{"title": "loses", "titel": "misspelt", "wrong": 3, "yourAnswer": "{anwser}"}'></fedbus-client>
@@ -163,12 +176,58 @@ async def test_a_page_says_that_the_server_is_down_and_recovers(school: School, 
 
         await gateway.aclose()
         await part(page, "right").click()
+        await part(page, "agree").click()
         await expect(part(page, "status")).to_contain_text("Not sent yet: the server does not answer.")
         await gateway.enter_async_context(school.system.gateway(**settings))
-        await part(page, "agree").click()
         await expect(part(page, "done")).to_contain_text("Your answer has arrived.")
         await expect(part(page, "error")).to_be_hidden()
+
+        await gateway.aclose()
+        site.texts["embedded.html"] = "\n".join(embed_code(url, token, owner="Acme"))
+        async with page.expect_event("requestfailed", lambda request: "client-element.js?" in request.url):
+            await page.goto(f"{site.origin}/embedded.html")
+        await gateway.enter_async_context(school.system.gateway(**settings))
+        await expect(part(page, "example")).to_contain_text("✓ arrived")
         visitor.errors[:] = [error for error in visitor.errors if url not in error]
+
+
+async def test_answers_are_stored_changed_and_deleted_without_a_server(school: School, chromium: Browser) -> None:
+    token = (await start(school, "stored", model=PERCEPTRON)).token
+    path = page_with(school, 'token="TOKEN"')
+    async with school.site.visit(chromium, path, token=token) as visitor:
+        page, rows = visitor.page, part(visitor.page, "example")
+        await page.locator("input[type=file]").set_input_files(pictures("bag")[0])
+        await part(page, "right").click()
+        await part(page, "agree").click()
+        await expect(rows).to_contain_text("✓ arrived")
+
+        await page.context.set_offline(True)
+        await page.locator("input[type=file]").set_input_files(pictures("sneaker")[0])
+        await part(page, "right").click()
+        await expect(part(page, "status")).to_contain_text("Not sent yet: the server does not answer.")
+        await page.goto("about:blank")
+        await page.context.set_offline(False)
+        await school.system.bus.tokens.revoke(id_of(token))
+        await page.goto(f"{school.site.origin}/{path}")
+        await expect(part(page, "error")).to_have_text("This is not available on this page at the moment.")
+        await expect(rows).to_contain_text(["not arrived yet", "✓ arrived"])
+        await part(page, "edit").last.click()
+        await page.get_by_label("The right answer").last.select_option("coat")
+        await check_accessibility(page)
+        await button(page, "Save").click()
+        await expect(rows.first).to_contain_text("coatnot arrived yet")
+
+        await page.evaluate(AS_RELEASED)
+        school.site.token = (await start(school, "moved", model=PERCEPTRON)).token
+        await page.reload()
+        await expect(part(page, "ask")).to_be_visible()
+        await expect(rows).to_contain_text(["✓ arrived", "coat✓ arrived"])
+        await button(page, "Delete coat").click()
+        await button(page, "Yes, delete").click()
+        await expect(rows).to_have_count(1)
+        await delete_all(page)
+        assert [record["entries"] for record in await page.evaluate(RECORDS)] == [[]]
+        visitor.errors[:] = [error for error in visitor.errors if not re.search("net::ERR|401|is revoked", error)]
 
 
 async def test_a_blocked_request_is_not_taken_for_an_outage(school: School, chromium: Browser) -> None:

@@ -7,6 +7,7 @@ import contextlib
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -39,12 +40,13 @@ from tests.broker.gateway.test_undo import colours  # noqa: F401
 from tests.broker.gateway.test_visitors import queue_up
 from tests.browser.any_page import HELPERS, School, school_with_site
 from tests.browser.test_visitors_in_any_page import check_traffic
+from tests.browser.visitor_machine import CLASSES, PLACES, Machine
 from tests.conftest import wait_for
 from tests.support.visitors import Visitor, start_visitor_run
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
 
-CLASSES = ("won", "meet")
+OUTAGE = "net::ERR|503|unreachable|WebSocket connection"
 SCRIPT = """async ([gateway, token]) => {
   const { join, Model } = await import(`${gateway}/client.js`);
   window.client = join(gateway, { token, consent: () => window.agreed ?? true });
@@ -90,7 +92,7 @@ class Run:
 
     async def start(self, name: str, places: Any = 2, **settings: Any) -> None:
         self.name, self.token = name, await self.school.token(name)
-        settings |= {"model": self.encoder, "classes": CLASSES, "strategy": "class-sums"}
+        settings = {"model": self.encoder, "classes": CLASSES, "strategy": "class-sums", **settings}
         await start_visitor_run(self.school.system.bus, name, places, **settings)
 
     def other(self, name: str = "other", address: str = "127.0.0.1") -> Scripted:
@@ -103,7 +105,7 @@ class Run:
             yield visitor.page
             if gateway:
                 # Requests fail while this gateway is down or starting.
-                visitor.errors[:] = [error for error in visitor.errors if not re.search("net::ERR|503", error)]
+                visitor.errors[:] = [error for error in visitor.errors if not re.search(OUTAGE, error)]
 
     async def load(self, page: Page, gateway: str = "") -> None:
         await page.goto(f"{self.school.site.origin}/blank.html")
@@ -176,6 +178,22 @@ async def test_a_visitor_who_answers_three_times_and_leaves_has_given_three_answ
     assert await run.answers_in_model() == 3 + 1
 
 
+@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("strategy", ["class-sums", "fedavg"])
+@pytest.mark.in_ci("class-sums-0", "fedavg-0")
+async def test_the_server_counts_what_the_page_shows(run: Run, strategy: str, seed: int) -> None:
+    await run.start(f"{strategy}-{seed}", PLACES, strategy=strategy)
+    has_sums = strategy == "class-sums"
+    other = run.other if has_sums else partial(Visitor, run.school.site.gateway, run.token)
+    machine = Machine(run.school, run.name, other, has_sums=has_sums, seed=seed)
+    async with machine.gateway:
+        path = await machine.start_gateway()
+        async with run.school.site.visit(run.chromium, path, token=run.token) as visitor:
+            await machine.play(visitor.page, steps=30 if seed else 12)
+            # Requests fail while the gateway is down or starting.
+            visitor.errors[:] = [error for error in visitor.errors if not re.search(OUTAGE, error)]
+
+
 async def test_three_masked_answers_count_in_a_sum_of_ten_visitors(run: Run) -> None:
     async with run.school.helpers():
         await run.start("masked", 10, masked=True, protection={"helpers": HELPERS})
@@ -216,7 +234,7 @@ async def test_answers_count_once_although_updates_and_acknowledgements_get_lost
 
 
 @pytest.mark.full
-async def test_the_answers_of_two_tabs_outlast_a_dropped_round_and_a_restart_of_the_gateway(run: Run) -> None:
+async def test_two_tabs_hear_of_a_round_that_was_dropped_while_the_gateway_was_down(run: Run) -> None:
     await run.start("restart")
     system, origins = run.school.system, [run.school.site.origin]
     await asyncio.gather(run.other("a").visit(), run.other("b").visit())
@@ -231,11 +249,13 @@ async def test_the_answers_of_two_tabs_outlast_a_dropped_round_and_a_restart_of_
         await go_back(system.bus, run.name, 0)
         await run.event(RoundPlanned, 3)
         async with system.gateway(origins=origins, port=int(url.rpartition(":")[2])):
-            await answer(first, 3)
-            await first.wait_for_function("client.state.visitor.model === 0")
-            await shows(first, 3)
+            await first.evaluate("add([3])")
+            await shows(first, 1)
+            assert await first.evaluate("[client.state.visitor.model, client.state.visitor.status.dropped]") == [0, 2]
+            await first.evaluate("add([1])")
+            await shows(first, 2)
             number = await run.other().visit()
-            assert await run.answers_in_model(number - 1) == 3 + 1
+            assert await run.answers_in_model(number - 1) == 2 + 1
 
 
 @pytest.mark.full

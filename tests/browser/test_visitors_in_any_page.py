@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import numpy as np
 import pytest
@@ -45,9 +46,15 @@ SCRIPT = """async ([gateway, token]) => {
   window.grey = (level) => new ImageData(new Uint8ClampedArray([level, level, level, 255]), 1);
   window.add = (levels, label = 0) => client.add(levels.map(grey), levels.map(() => label)).catch(({ code }) => code);
 }"""
-STORED = """() => new Promise((resolve) => (indexedDB.open('fedbus-visitor').onsuccess = ({ target }) => {
-  target.result.transaction('kept').objectStore('kept').count().onsuccess = ({ target }) => resolve(target.result);
-}))"""
+RECORDS = """async () => {
+  const resultOf = (request) => new Promise((resolve) => (request.onsuccess = () => resolve(request.result)));
+  if (!(await indexedDB.databases()).some(({ name }) => name === 'fedbus-visitor')) return [];
+  const database = await resultOf(indexedDB.open('fedbus-visitor'));
+  const records = await resultOf(database.transaction('kept').objectStore('kept').getAll());
+  database.close();
+  return JSON.parse(JSON.stringify(records));
+}"""
+"""Returns the ledgers that the browser has stored, and then the examples."""
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
@@ -89,7 +96,15 @@ def check_traffic(visitor: Visitor) -> None:
     messages = messages_of(visitor)
     for message in [*messages, *({"type": "metrics", **each["metrics"]} for each in messages if "metrics" in each)]:
         assert {key for key, value in message.items() if value} <= {"type", *NAMED_IN_CONSENT[message["type"]].split()}
-    assert all(request.method in ("GET", "HEAD") and "?" not in request.url for request in visitor.requests)
+    assert {request.method for request in visitor.requests} <= {"GET", "HEAD"}
+    queries = {urlsplit(request.url).query for request in visitor.requests}
+    assert queries <= {"", *(f"client={name}" for name in names_of(visitor))}
+
+
+async def delete_all(page: Page) -> None:
+    await button(page, "Delete all").click()
+    await button(page, "Yes, delete").click()
+    await expect(part(page, "kept")).to_be_hidden()
 
 
 async def says(page: Page, words: str) -> None:
@@ -135,8 +150,8 @@ async def test_a_visitor_returns_to_their_photos_and_a_newer_model(school: Schoo
         await button(page, "Right").click()
         await button(page, "No, thanks").click()
         await button(page, "Change").click()
-        await button(page, "Wrong").click()
-        assert (await page.evaluate(STORED), visitor.sockets) == (0, [])
+        await button(page, "Wrong").dblclick()
+        assert (await page.evaluate(RECORDS), visitor.sockets) == ([], [])
         await check_accessibility(page)
         await button(page, "bag").click()
         await button(page, "Share…").click()
@@ -150,16 +165,26 @@ async def test_a_visitor_returns_to_their_photos_and_a_newer_model(school: Schoo
         await page.goto(f"{school.site.origin}/{element(school)}")
         await expect(part(page, "version")).to_have_text("Version 1")
         await expect(part(page, "example")).to_contain_text("bag✓ arrived")
-        await expect(part(page, "step")).to_have_text("Your answer: bag")
+        await expect(part(page, "step")).to_contain_text("Your answer: bag")
         await expect(part(page, "kept")).to_contain_text("Kept in this browser, unless it clears its storage")
         await other.visit()
         await expect(part(page, "version")).to_have_text("Version 2")
         await go_back(school.system.bus, "return", 1)
         await expect(part(page, "version")).to_have_text("Version 1")
 
-        await button(page, "Delete all").click()
-        await expect(part(page, "kept")).to_be_hidden()
-        assert await page.evaluate(STORED) == 1, "only the name and the totals stay"
+        await expect(part(page, "learned")).to_be_hidden()
+
+        # The browser has only a small copy of the photo, which must not become a second example.
+        await button(page, "Change").click()
+        await button(page, "sandal").click()
+        await expect(part(page, "example")).to_contain_text("sandal✓ arrived")
+
+        await button(page, "Delete all").dblclick()
+        await check_accessibility(page)
+        await button(page, "Back").click()
+        await expect(part(page, "example")).to_have_count(1)
+        await delete_all(page)
+        assert len(await page.evaluate(RECORDS)) == 1, "only the ledger stays"
 
         await chooser.set_input_files(pictures("bag")[0])
         await button(page, "Right").click()
@@ -237,8 +262,7 @@ async def test_a_protected_run_gets_no_counts_and_ends_with_the_budget(school: S
             await button(page, "Agree").click()
             await asyncio.gather(*(other.visit() for other in others))
             await expect(part(page, "version")).to_have_text("Version 2")
-            await button(page, "Delete all").click()
-            await expect(part(page, "kept")).to_be_hidden()
+            await delete_all(page)
             await page.goto(f"{school.site.origin}/" + page_with(school, 'token="TOKEN" loading="eager"'))
             await expect(part(page, "status")).to_have_text("This browser has taken part as often as it may.")
     check_traffic(visitor)

@@ -124,7 +124,10 @@ export interface About {
   readonly reason: string;
   /** For a shared model, the round that has made its weights. It is 0 before the first. */
   readonly round?: number;
-  /** For the shared model of a run with visitors, the number of their answers that it has learned from. */
+  /**
+   * For the shared model of a run with visitors, the number of their answers that it has learned from. Without class
+   * sums, an answer counts in each round that has trained on it.
+   */
   readonly answers?: number;
   /** For the shared model of a table, the cells of a row. */
   readonly columns?: readonly Field[];
@@ -146,22 +149,32 @@ export interface KeptExample {
   readonly example: Blob | ArrayLike<number> | string | Row;
   /** The name of the class, or the number. */
   readonly label: string | number;
-  /** True once the gateway has accepted an update with it. */
+  /**
+   * It has `arrived` once the gateway has accepted an update with it, and is `lost` if that can no longer happen. One
+   * that the operator has `dropped` is sent again only if the visitor gives it again.
+   */
+  readonly state: 'waiting' | 'arrived' | 'dropped' | 'lost';
+  /** True if `state` is `arrived`. */
   readonly counted: boolean;
 }
 
 /** What has become of a visitor's answers. A field is null if there is nothing to say. */
 export interface VisitorStatus {
   /**
-   * `arrived` means that the gateway has accepted all of them, and `lost` that some will never be sent. The others
-   * say what an answer is waiting for: this device (`sending`), a free task in the round (`queued`), the next round,
-   * or the connection.
+   * `arrived` means that the gateway has accepted all that are not dropped, and `lost` that some will never be sent.
+   * The others say what an answer is waiting for: this device (`sending`), a free task in the round (`queued`), the
+   * next round, or the connection.
    */
   readonly answers: 'sending' | 'queued' | 'nextRound' | 'offline' | 'arrived' | 'lost' | null;
   /** The number of kept answers that have arrived. */
   readonly arrived: number;
-  /** The state of the model that will include these answers. While `waiting`, it needs `missing` more visitors. */
-  readonly model: 'waiting' | 'coming' | 'here' | null;
+  /** The number of kept answers that the operator has dropped. */
+  readonly dropped: number;
+  /**
+   * The state of the model that will include the answers. While `waiting`, it needs `missing` more visitors. One that
+   * is `withheld` exists, but pages do not get it, because it has not passed the run's test.
+   */
+  readonly model: 'waiting' | 'coming' | 'withheld' | 'here' | null;
   readonly missing: number;
   /** Why further answers cannot count: the run is over, or its protection allows this browser no more. */
   readonly end: 'over' | 'spent' | null;
@@ -175,11 +188,15 @@ export interface VisitorState {
   readonly status: VisitorStatus;
   /** The oldest first. */
   readonly examples: readonly KeptExample[];
+  /** The labels that `relabel` takes. For a regression, it takes any number. */
+  readonly classes: readonly string[];
+  /** The names by which the operator can take this browser's answers out. Empty if the run does not allow that. */
+  readonly pseudonyms: readonly string[];
   /** False if the browser refuses storage, so that the examples last only until the page closes. */
   readonly isStored: boolean;
   /** The number of visitors for whom the round is waiting. */
   readonly missing: number;
-  /** The round that has made the newest model. */
+  /** The round that has made the shared model. It falls if the operator goes back. */
   readonly model: number;
   /** False if further examples cannot count: the run is over, or its protection allows this browser no more. */
   readonly open: boolean;

@@ -34,6 +34,9 @@ export interface Survey {
   readonly isOver: boolean;
 }
 
+/** The manifests that this page has read, by their digests. They let it ask for consent while the gateway is down. */
+const manifests = new Map<string, ManifestFiles>();
+
 export class Gateway {
   constructor(
     readonly url: string,
@@ -51,21 +54,20 @@ export class Gateway {
     return new Gateway(gatewayBase(url.href, url), token?.trim() ?? '');
   }
 
-  /** Return the run's shared model. */
-  model(run: string): Promise<SharedModel> {
-    return this.#get(`runs/${run}/model`, SharedModel);
+  /** Return the run's shared model. A `query` names a visitor, whose standing it then includes. */
+  model(run: string, query = ''): Promise<SharedModel> {
+    return this.#get(`runs/${run}/model${query}`, SharedModel);
   }
 
-  /** Return whether a round has counted the update that the visitor of this name has sent with one of these tokens. */
-  receipt(run: string, round: number, client: string, tokens: readonly string[]): Promise<Receipt> {
-    // A token is like fb_ID_SECRET.
-    const ids = tokens.map((token) => `&token_id=${token.split('_')[1] ?? ''}`);
-    return this.#get(`runs/${run}/receipts/${round}?client=${client}${ids.join('')}`, Receipt);
+  /** Return which updates a round has counted of the visitor whom `query` names. */
+  receipt(run: string, round: number, query: string): Promise<Receipt> {
+    return this.#get(`runs/${run}/receipts/${round}${query}`, Receipt);
   }
 
   /** Return the files in a model's manifest, and which of them each engine needs. */
-  files(artifacts: Ref): Promise<ManifestFiles> {
-    return this.#get(`objects/${artifacts.sha256}`, ManifestFiles);
+  async files({ sha256 }: Ref): Promise<ManifestFiles> {
+    if (!manifests.has(sha256)) manifests.set(sha256, await this.#get(`objects/${sha256}`, ManifestFiles));
+    return manifests.get(sha256)!;
   }
 
   /**

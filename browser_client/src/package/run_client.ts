@@ -37,6 +37,8 @@ const OPTIONS: readonly (keyof ClientOptions)[] = ['token', 'consent', 'name', '
 /** Milliseconds between two polls while a run waits for its helpers. */
 const POLL_MS = 3_000;
 
+const visitorScript = () => imported('client-visitor.js', import('./visitor/visitor'));
+
 /** This page as a client of a gateway. Creating it starts no worker and sends no request. */
 export class Client {
   readonly #address: string | URL;
@@ -129,12 +131,11 @@ export class Client {
   async add(examples: Examples, labels: Labels): Promise<boolean> {
     const stops = this.#stops;
     return this.#inTurn(examples, labels, async (sent) => {
-      const survey = await this.#surveyForAnswer();
-      const visitor = await this.#visitorOf(survey);
-      if (survey.isOver) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
+      // A known run needs no request, so that an answer is stored even while the gateway is down.
+      const visitor = this.#visitor ?? (await this.#visitorOf(await this.#gateway().survey()));
       // Each example is converted by itself, so that the browser can keep and delete it without the others.
-      const { noun, each: keepables } = await convertForRun('convertEach', sent, this.#gateway(), onlyRun(survey));
-      const isKept = await visitor.add(noun, keepables, survey.open);
+      const { noun, each } = await convertForRun('convertEach', sent, this.#gateway(), visitor.survey.only!);
+      const isKept = await visitor.add(noun, each);
       if (!isKept) return false;
       // A client that started before the run existed has made a `Visit`. End that session, so that the next one uses
       // the `Visitor`.
@@ -144,25 +145,19 @@ export class Client {
     });
   }
 
-  /** Delete the kept example with this id, or all. Consent ends with the last one, and the random name stays. */
-  async forget(id?: string): Promise<void> {
-    if (this.#visitor !== null) return this.#visitor.forget(id);
-    const survey = await this.#gateway().survey();
-    const visitor = await this.#visitorOf(survey);
-    return visitor.forget(id);
+  /** Give the kept example with this id another label, or a dropped one its label again. This needs no gateway. */
+  async relabel(id: string, label: string | number): Promise<void> {
+    if (this.#visitor !== null) return this.#visitor.relabel(id, label);
+    await (await visitorScript()).relabelStored(id, label);
   }
 
   /**
-   * Return a current survey for `add`. Once there is a `Visitor`, only the list of runs is requested again, because
-   * each request delays the upload, and the person may leave the page.
+   * Delete the kept example with this id, or all, also those of other runs. This needs no gateway. Consent ends with the
+   * last one, and the random name stays.
    */
-  async #surveyForAnswer(): Promise<Survey> {
-    const gateway = this.#gateway();
-    const earlier = this.#visitor?.survey;
-    if (earlier === undefined) return gateway.survey();
-    const runs = await gateway.runs(earlier.isForOneRun);
-    // A gateway that has just restarted lists no run yet.
-    return runs.only === undefined ? earlier : { ...earlier, ...runs };
+  async forget(id?: string): Promise<void> {
+    await this.#visitor?.forget(id);
+    await (await visitorScript()).forgetStored(id);
   }
 
   /** Copy examples now, and pass them to `work` after those of all earlier calls. */
@@ -190,15 +185,14 @@ export class Client {
 
   /** Return the one `Visitor` of this client. The first call loads its script. */
   async #visitorOf(survey: Survey): Promise<Visitor> {
-    const { run, has_visitors } = onlyRun(survey);
+    const { run, has_visitors, artifacts } = onlyRun(survey);
     if (!has_visitors) {
       throw new FedbusError('options', `the run ${run} has no visitors`, 'Start it with `--visitors`, or call `use`.');
     }
     if (this.#visitor !== null) return this.#visitor;
-    const { Visitor } = await imported('client-visitor.js', import('./visitor/visitor'));
+    const { Visitor } = await visitorScript();
     // That script must not import this one, so it receives everything that it needs from here.
     const parent = {
-      FedbusError,
       downloadedArtifacts,
       gateway: this.#gateway(),
       settings: { ...engineSettings(this.#options.device), makeWorker, crashed: await crashedEngines() },
@@ -207,9 +201,9 @@ export class Client {
       show: this.#show.bind(this),
       fail: this.#fail.bind(this),
     };
-    const runState = await parent.gateway.model(run);
+    const [runState, { model }] = await Promise.all([parent.gateway.model(run), parent.gateway.files(artifacts!)]);
     // Another call may have created it during the awaits.
-    this.#visitor ??= new Visitor(parent, survey, runState);
+    this.#visitor ??= new Visitor(parent, survey, runState, model?.classes ?? []);
     return this.#visitor;
   }
 

@@ -16,6 +16,10 @@ export const RunLine = record({
 });
 export type RunLine = Checked<typeof RunLine>;
 
-/** The part of a model's manifest that gives the size of the download. */
-export const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
+/** The part of a model's manifest that gives the size of the download, and the classes. */
+export const ManifestFiles = record({
+  files: named(optional(Ref)),
+  engines: withDefault(named(list(text())), {}),
+  model: optional(record({ classes: list(text()) })),
+});
 export type ManifestFiles = Checked<typeof ManifestFiles>;

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import type { Agreement } from '../../src/package/offer';
 import { consentState } from '../../src/package/visitor/consent_state';
-import type { Kept, Ledger } from '../../src/package/visitor/kept';
+import type { Kept } from '../../src/package/visitor/kept';
+import type { Ledger } from '../../src/package/visitor/ledger';
 
 const agreementTo = (text: string): Agreement => ({ offer: { text } }) as Agreement;
 const ledger = { agreement: agreementTo('masked sums') } as Ledger;

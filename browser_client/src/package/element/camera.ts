@@ -88,6 +88,8 @@ export class Camera {
     };
     closed.addEventListener('abort', release);
     const node = button(this.wording.text('record'), take, 'primary');
+    // Each quick click takes a picture, although the element ignores the second half of other double clicks.
+    node.dataset.repeatable = '';
     node.onpointerdown = (event) => {
       release();
       if (event.button === MAIN_BUTTON) timer = window.setInterval(take, BURST_MS);

@@ -8,7 +8,7 @@
  *    consent if necessary, stores the answer in the browser, and sends updates from it.
  * 4. When the run has a new model, the example is predicted again.
  */
-import type { ConsentFacts, Device, Example, Progress, VisitorStatus } from '../api';
+import type { ConsentFacts, Device, Example, KeptExample, Progress, VisitorStatus } from '../api';
 import { Client, type ClientState, FedbusError, Model } from '../client';
 import { CORRECTING, ERRORS, FORMS, FRONT, STATUS } from '../words/english';
 import { statusText } from '../words/status';
@@ -18,8 +18,8 @@ import { button, fill, h, say } from './dom';
 import type { Front } from './front';
 import type { Host } from './host';
 import { pictureOrText, unreadable } from './example_view';
-import { KeptList } from './kept_list';
-import { despiteOutage, isOutage, restartAfterOutages } from './outage';
+import { type KeptList, keptList } from './kept_list';
+import { despiteOutage, isOutage, pauseAfter, restartAfterOutages } from './outage';
 import { isAccepted, type Preview } from './preview';
 import { asProblem, problemView } from './problems';
 import { type Label, MAX_CHOICES, Question } from './question';
@@ -46,8 +46,7 @@ class Correcting {
   #loading: Promise<void> | null = null;
   #question: Question | null = null;
   #error: FedbusError | null = null;
-  /** The newest round that the client has reported. */
-  #round: number | undefined;
+  #isUpdating = false;
   /** The answers that the client has not stored yet. `isOffline` marks one that waits because the server is down. */
   readonly #pending = new Set<{ isOffline: boolean }>();
 
@@ -69,15 +68,12 @@ class Correcting {
     const { attribute, signal } = host;
     this.#wording = wordingFor(host, WORDS);
     this.#consent = new ConsentForm(host);
-    this.#kept = new KeptList(this.#wording, {
-      open: ({ example, label }) => this.use(example, label),
-      forget: (id) => this.#attempt(() => this.#forget(id)),
-    });
+    this.#kept = keptList(host);
     const [problem, showProblem] = problemView(host);
     this.#showProblem = showProblem;
     const footer = h('div', 'footer', {}, this.#learned, this.#version);
     host.box.append(this.#download, this.#card, this.#consent.node, this.#status, problem, this.#retry);
-    host.box.append(this.#kept.node, footer);
+    host.box.append(this.#kept.detach(), footer);
     front.onUse = (example) => this.use(example);
 
     this.#options = { token: attribute('token') ?? '', device: (attribute('device') ?? 'auto') as Device };
@@ -94,11 +90,11 @@ class Correcting {
 
   /**
    * Start the client and load the model if necessary, and show the prediction for an example. With null, keep the
-   * present example, or else show the last answered one. `label` is the earlier answer if the visitor reopens an
+   * present example, or else show the last answered one. `kept` is the earlier answer if the visitor reopens an
    * example.
    */
-  use(example: Example | null, label?: Label): void {
-    if (example !== null) this.#showQuestion(example, label);
+  use(example: Example | null, kept?: KeptExample): void {
+    if (example !== null) this.#showQuestion(example, kept);
     void this.#attempt(async () => {
       if (['idle', 'failed'].includes(this.#client.state.phase)) this.#client.start();
       if (this.#model === null) {
@@ -106,9 +102,9 @@ class Correcting {
         await this.#loading;
       }
       const latest = this.#client.state.visitor?.examples.at(-1);
-      if (this.#question === null && latest) this.#showQuestion(latest.example, latest.label);
+      if (this.#question === null && latest) this.#showQuestion(latest.example, latest);
       await this.#predict();
-      if (label !== undefined) this.#card.scrollIntoView({ block: 'nearest' });
+      if (kept) this.#card.scrollIntoView({ block: 'nearest' });
     });
   }
 
@@ -183,14 +179,21 @@ class Correcting {
   }
 
   /** Put another example on the screen. That declines a consent which is still open for the previous one. */
-  #showQuestion(example: Example, label?: Label): void {
+  #showQuestion(example: Example, kept?: KeptExample): void {
+    const store = async (label: Label): Promise<boolean> => {
+      if (kept === undefined) return this.#client.add([example], [label]);
+      // A reopened example is a small copy, which would count as another one.
+      await this.#client.relabel(kept.id, label);
+      return true;
+    };
     const teacher = {
       isOpen: () => this.#client.state.visitor?.open ?? true,
       isDeclined: () => this.#consent.isDeclined,
       emit: this.host.emit,
-      teach: this.#teach.bind(this),
+      onChange: () => this.#render(),
+      teach: (label: Label) => this.#teach(() => store(label)),
     };
-    const question = new Question(this.#wording, teacher, example, label);
+    const question = new Question(this.#wording, teacher, example, kept?.label);
     this.#consent.decide(/* agrees */ false);
     this.#question = question;
     this.#card.replaceChildren(question.subject, question.result, question.step);
@@ -221,22 +224,22 @@ class Correcting {
     }
   }
 
-  /** Give an answer to the client, and repeat that during an outage. Call `onKept` unless the visitor declines. */
-  async #teach(example: Example, label: Label, onKept: () => void): Promise<void> {
+  /** Have the client store an answer, and return whether it has. Wait for the gateway if it has never answered yet. */
+  async #teach(store: () => Promise<boolean>): Promise<boolean> {
     // After "No, thanks", only the visitor's own wish to share leads here.
     this.#consent.isDeclined = false;
     const answer = { isOffline: false };
     this.#pending.add(answer);
     // "Delete all" also withdraws an answer that is waiting for the server.
-    const add = async (): Promise<boolean> => this.#pending.has(answer) && this.#client.add([example], [label]);
+    const add = async (): Promise<boolean> => this.#pending.has(answer) && store();
     const onOutage = (): void => {
       answer.isOffline = true;
       this.#render();
     };
-    await this.#attempt(async () => {
-      const isKept = await despiteOutage(add, onOutage, this.host.signal).finally(() => this.#pending.delete(answer));
-      if (isKept) onKept();
-    });
+    const isKept = await this.#attempt(() =>
+      despiteOutage(add, onOutage, this.host.signal).finally(() => this.#pending.delete(answer)),
+    );
+    return isKept === true;
   }
 
   /** Show the consent form when the client asks for it, and return whether the visitor agrees. */
@@ -248,23 +251,46 @@ class Correcting {
     return agrees;
   }
 
-  /** Delete one stored answer, or all of them without `id`, and close the present question. */
+  /** Delete one stored answer, or all of them without `id`. */
   async #forget(id?: string): Promise<void> {
     if (id === undefined) this.#pending.clear();
     await this.#client.forget(id);
-    this.#consent.decide(/* agrees */ false);
-    this.#question = null;
-    this.host.box.focus();
+    this.#closeQuestion();
   }
 
-  /** Show the client's new state. If it reports the model of another round, predict the present example again. */
-  #onClientChange(): void {
-    const round = this.#client.state.visitor?.model;
-    if (this.#model !== null && round !== this.#round) {
-      this.#round = round;
-      if (round !== this.#model.about.round) void this.#attempt(() => this.#predict());
-    }
+  async #relabel(id: string, label: Label): Promise<void> {
+    await this.#client.relabel(id, label);
+    this.#closeQuestion();
+  }
+
+  /** Remove the present question after a change in the list, because it may show the answer as it was before. */
+  #closeQuestion(): void {
+    this.#consent.decide(/* agrees */ false);
+    this.#question = null;
     this.#render();
+  }
+
+  #onClientChange(): void {
+    void this.#followModel();
+    this.#render();
+  }
+
+  /** Load the model of the round that the client reports, which can be an earlier one, and predict again with it. */
+  async #followModel(): Promise<void> {
+    if (this.#isUpdating) return;
+    this.#isUpdating = true;
+    for (let attempts = 0; this.#hasOtherModel; attempts += 1) {
+      const isUpdated = await this.#model!.update().catch(() => false);
+      if (isUpdated) await this.#attempt(() => this.#predict());
+      else await pauseAfter(attempts);
+    }
+    this.#isUpdating = false;
+  }
+
+  get #hasOtherModel(): boolean {
+    const { phase, visitor } = this.#client.state;
+    if (this.#model === null || visitor === null || phase === 'failed' || this.host.signal.aborted) return false;
+    return visitor.model !== this.#model.about.round;
   }
 
   /** Bring all nodes up to date, and report the state to the page. */
@@ -283,10 +309,24 @@ class Correcting {
     // After a crash, only a new tab helps.
     const mayRetry = isStuck && problem.code !== 'engine_crashed';
     say(this.#retry, mayRetry ? text('retry') : '');
-    this.#kept.show(state.visitor?.examples ?? [], state.visitor?.isStored ?? true);
-    say(this.#learned, learnedAnswers ? text('learnedFrom', { count: learnedAnswers }) : '');
+    this.#showKept();
+    // Without class sums, the server cannot tell how many of the trained answers were different ones.
+    const learned = this.preview.hasClassSums ? learnedAnswers : 0;
+    say(this.#learned, learned ? text('learnedFrom', { count: learned }) : '');
     say(this.#version, round ? text('version', { count: round }) : '');
     this.host.report(this.#error ? { ...state, error: this.#error } : state);
+  }
+
+  #showKept(): void {
+    const { visitor } = this.#client.state;
+    if (visitor === null) return;
+    const { examples, pseudonyms, classes, isStored } = visitor;
+    const actions = {
+      open: (kept: KeptExample) => this.use(kept.example, kept),
+      forget: this.#forget.bind(this),
+      relabel: this.#relabel.bind(this),
+    };
+    this.#kept.show({ key: this.preview.ledgerKey, examples, pseudonyms, classes, ...actions }, isStored);
   }
 
   #showStatus(): void {
@@ -305,8 +345,8 @@ class Correcting {
    * or nothing while one is in progress.
    */
   #currentStatus(): VisitorStatus | undefined {
-    const { phase, visitor } = this.#client.state;
-    if (visitor === null || phase === 'failed') return undefined;
+    const { phase, visitor, error } = this.#client.state;
+    if (visitor === null || (phase === 'failed' && !isOutage(error))) return undefined;
     const { status } = visitor;
     // The client stores examples only after consent.
     const hasAgreed = visitor.examples.length > 0 && !this.#consent.isOpen;

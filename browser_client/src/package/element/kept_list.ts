@@ -1,66 +1,199 @@
-/** The list in `<fedbus-client>` of the answers that a visitor's browser keeps, and whether each has counted. */
+/**
+ * The list in `<fedbus-client>` of the answers that a visitor's browser keeps, in which they change and delete them.
+ *
+ * It has those of the element's own run, and those on the shelves of all other runs. It needs no gateway, so it also
+ * appears below a view that says why the element does not work.
+ */
 import type { KeptExample } from '../api';
-import type { CORRECTING } from '../words/english';
+import { storedLedgers } from '../visitor/stored_ledgers';
+import type { Shelf } from '../visitor/shelves';
+import { CORRECTING, FORMS } from '../words/english';
 import type { Wording } from '../words/wording';
-import { button, h, say } from './dom';
+import { button, form, h, say } from './dom';
 import { pictureOrText } from './example_view';
+import type { Host } from './host';
+import { asProblem, problemView } from './problems';
+import { wordingFor } from './word_hints';
 
-interface Actions {
-  /** Ask the model about this example again. */
-  open(example: KeptExample): unknown;
-  /** Delete one example, or all. */
-  forget(id?: string): unknown;
+const WORDS = { ...CORRECTING, ...FORMS };
+const STATE_KEYS = { waiting: 'notSent', arrived: 'sent', dropped: 'takenOut', lost: 'neverSent' } as const;
+
+/** The answers for one run. */
+export interface Answers extends Pick<Shelf, 'key' | 'examples' | 'classes' | 'pseudonyms' | 'forget' | 'relabel'> {
+  /** Ask the model about this example again. Only the element's own run can. */
+  open?(example: KeptExample): unknown;
+}
+
+const lists = new WeakMap<object, KeptList>();
+
+/** Return the element's one list. It has a box of its own, until a view detaches it. */
+export function keptList(host: Host<never>): KeptList {
+  if (!lists.has(host)) lists.set(host, new KeptList(host));
+  return lists.get(host)!;
 }
 
 export class KeptList {
-  readonly node = h('div', 'kept', { hidden: true });
+  readonly node = h('div', 'kept', { hidden: true, tabIndex: -1 });
+  readonly #wording: Wording<keyof typeof WORDS>;
+  readonly #box: HTMLElement;
   readonly #title = h('strong', '');
   readonly #list = h('div', 'examples');
-  /** The rows by id and label, so that another label makes a new row. Reused rows keep their focus and pictures. */
+  readonly #pseudonym = h('small', 'pseudonym');
+  /** The open question or form, below the heading or a row. */
+  readonly #panel = h('div', 'panel', { role: 'group', tabIndex: -1 });
+  /** The rows by run, id and label, so that another label makes a new row. Reused rows keep focus and pictures. */
   readonly #rows = new Map<string, HTMLElement>();
+  #problem: HTMLElement | null = null;
+  #shelves: readonly Shelf[] = [];
+  #own: Answers | null = null;
+  #isStored = true;
 
-  constructor(
-    private readonly wording: Wording<keyof typeof CORRECTING>,
-    private readonly actions: Actions,
-  ) {
-    const remover = button(wording.text('deleteAll'), () => actions.forget(), 'quiet');
-    this.node.append(h('div', 'heading', {}, this.#title, remover), this.#list);
+  constructor(private readonly host: Host<never>) {
+    this.#wording = wordingFor(host, WORDS);
+    const remover = button(this.#wording.text('deleteAll'), () => this.#askToDeleteAll(heading), 'quiet');
+    const heading = h('div', 'heading', {}, this.#title, remover);
+    this.node.append(heading, this.#list, this.#pseudonym);
+    const { lang, dir } = host.box;
+    this.#box = h('div', 'box visitor shelf', { lang, dir, hidden: true }, this.node);
+    host.root.append(this.#box);
+    void this.#attempt(() => this.#readShelves());
   }
 
-  /** Bring the rows in line with these examples, which come oldest first. */
-  show(examples: readonly KeptExample[], isStored: boolean): void {
-    say(this.#title, this.wording.text(isStored ? 'kept' : 'keptInPage'));
-    this.node.hidden = examples.length === 0;
-    const wanted = new Map(examples.map((kept) => [kept.id + kept.label, kept]));
-    for (const [key, row] of this.#rows) {
-      if (wanted.has(key)) continue;
+  /** Take the list out of its own box, and return it. */
+  detach(): HTMLElement {
+    this.#box.remove();
+    return this.node;
+  }
+
+  /** Show the answers of the element's own run as its client reports them, instead of that run's shelf. */
+  show(own: Answers, isStored: boolean): void {
+    this.#own = own;
+    this.#isStored = isStored;
+    this.#render();
+  }
+
+  async #readShelves(): Promise<void> {
+    if ((await storedLedgers()).size === 0) return;
+    const { shelves } = await import('../visitor/visitor');
+    this.#shelves = await shelves();
+    for (const shelf of this.#shelves) shelf.watch(() => this.#render(), this.host.signal);
+  }
+
+  get #runs(): Answers[] {
+    const others = this.#shelves.filter(({ key }) => key !== this.#own?.key);
+    return this.#own ? [...others, this.#own] : others;
+  }
+
+  async #attempt(work: () => Promise<unknown>): Promise<void> {
+    this.#problem?.remove();
+    try {
+      await work();
+    } catch (error) {
+      const [problem, show] = problemView(this.host);
+      this.#problem = this.node.appendChild(problem);
+      show(asProblem(error));
+    }
+    this.#render();
+  }
+
+  #render(): void {
+    const { text } = this.#wording;
+    const outdated = new Set(this.#rows.keys());
+    for (const run of this.#runs) {
+      for (const kept of run.examples) {
+        const key = JSON.stringify([run.key, 'open' in run, kept.id, kept.label]);
+        const row = this.#rows.get(key) ?? this.#addRow(run, kept);
+        this.#rows.set(key, row);
+        outdated.delete(key);
+        row.part.toggle('arrived', kept.state === 'arrived');
+        say(row.querySelector('small')!, text(STATE_KEYS[kept.state]));
+      }
+    }
+    for (const key of outdated) {
+      const row = this.#rows.get(key)!;
+      if (row.nextSibling === this.#panel) this.#panel.remove();
       row.remove();
       this.#rows.delete(key);
     }
-    for (const [key, kept] of wanted) {
-      const row = this.#rows.get(key) ?? this.#addRow(kept);
-      this.#rows.set(key, row);
-      row.part.toggle('arrived', kept.counted);
-      say(row.querySelector('small')!, this.wording.text(kept.counted ? 'sent' : 'notSent'));
-    }
+    say(this.#title, text(this.#isStored ? 'kept' : 'keptInPage'));
+    const names = this.#runs.flatMap(({ examples, pseudonyms }) => (examples.length > 0 ? pseudonyms : []));
+    say(this.#pseudonym, names.length > 0 ? text('pseudonym', { name: names.join(', ') }) : '');
+    const isEmpty = this.#rows.size === 0;
+    this.node.hidden = isEmpty;
+    this.#box.hidden = isEmpty;
+    if (isEmpty) this.#panel.remove();
   }
 
-  /** Insert a row at the top and return it. Its `<small>` is empty until `show` writes the status into it. */
-  #addRow(kept: KeptExample): HTMLElement {
-    const { wording, actions } = this;
+  /** Insert a row at the top and return it. Its `<small>` is empty until `#render` writes the state into it. */
+  #addRow(run: Answers, kept: KeptExample): HTMLElement {
+    const wording = this.#wording;
+    const { text } = wording;
     const answer = wording.name(kept.label);
     const caption = h('span', 'caption', {}, h('strong', '', {}, answer), h('small', ''));
-    const opener = h(
-      'button',
-      'opener',
-      { title: wording.text('askAgain'), onclick: () => actions.open(kept) },
-      caption,
-    );
+    const opener = run.open
+      ? h('button', 'opener', { title: text('askAgain'), onclick: () => run.open!(kept) }, caption)
+      : h('div', 'opener', {}, caption);
     void pictureOrText(kept.example, wording).then((node) => node && opener.prepend(node));
-    const remover = button(wording.text('delete'), () => actions.forget(kept.id), 'quiet');
-    remover.ariaLabel = wording.text('deleteOne', { answer });
-    const row = h('div', 'example', {}, opener, remover);
+    const editor = button(text('change'), () => this.#offerLabels(row, run, kept), 'quiet edit');
+    editor.ariaLabel = text('changeOne', { answer });
+    editor.hidden = run.classes.length === 0;
+    const remover = button(text('delete'), () => this.#askToDelete(row, 1, () => run.forget(kept.id)), 'quiet');
+    remover.ariaLabel = text('deleteOne', { answer });
+    const row = h('div', 'example', {}, opener, editor, remover);
     this.#list.prepend(row);
     return row;
+  }
+
+  #askToDeleteAll(heading: HTMLElement): void {
+    this.#askToDelete(heading, this.#rows.size, () => Promise.all(this.#runs.map((run) => run.forget())));
+  }
+
+  #askToDelete(above: HTMLElement, count: number, forget: () => Promise<unknown>): void {
+    const { text } = this.#wording;
+    const question = text('askDelete', { count });
+    const confirm = button(text('yesDelete'), () => this.#finish(forget), 'confirm');
+    const buttons = h('div', 'buttons', {}, confirm, this.#backButton(above));
+    this.#open(above, question, h('p', 'text', {}, question), buttons);
+  }
+
+  #offerLabels(row: HTMLElement, run: Answers, { id, label }: KeptExample): void {
+    const wording = this.#wording;
+    const { text } = wording;
+    const isNumber = typeof label === 'number';
+    const options = (): Node[] => run.classes.map((name) => new Option(wording.name(name), name));
+    const field = isNumber
+      ? h('input', 'field', { type: 'number', step: 'any', required: true })
+      : h('select', 'field', {}, ...options());
+    field.value = String(label);
+    const save = (): Promise<void> => run.relabel(id, isNumber ? Number(field.value) : field.value);
+    const buttons = h('div', 'buttons', {}, h('button', 'button', {}, text('saveAnswer')), this.#backButton(row));
+    const name = text('rightValue');
+    this.#open(
+      row,
+      name,
+      form(() => this.#finish(save), h('label', '', {}, name, field), buttons),
+    );
+  }
+
+  #open(above: HTMLElement, name: string, ...nodes: Node[]): void {
+    this.#panel.ariaLabel = name;
+    this.#panel.replaceChildren(...nodes);
+    above.after(this.#panel);
+    this.#panel.focus();
+  }
+
+  #backButton(above: HTMLElement): HTMLElement {
+    const close = (): void => {
+      this.#panel.remove();
+      above.querySelector('button')!.focus();
+    };
+    return Object.assign(button(this.#wording.text('back'), close, 'back'), { type: 'button' });
+  }
+
+  /** Close the panel, and do what the visitor has confirmed in it. */
+  async #finish(work: () => Promise<unknown>): Promise<void> {
+    this.#panel.remove();
+    await this.#attempt(work);
+    (this.node.hidden ? this.host.box : this.node).focus({ preventScroll: true });
   }
 }

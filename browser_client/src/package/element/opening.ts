@@ -17,6 +17,7 @@ import type { ClientState } from '../client';
 import { watchPolicy } from '../content_policy';
 import { FedbusError } from '../errors';
 import { IDLE } from '../idle';
+import { storedLedgers } from '../visitor/stored_ledgers';
 import { h } from './dom';
 import { Front } from './front';
 import { type Host, tellDeveloper } from './host';
@@ -74,10 +75,19 @@ async function openRun(host: AnyHost): Promise<void> {
   const fetchPreview = (url: string): Promise<Preview | null> =>
     previewOf(url, attribute('token'), attribute('device'));
   const preview = gateway && (await askPatiently(host, front, gateway, fetchPreview));
+  if (!preview || !preview.hasAnswers) void showKept(host);
   if (preview) return openForVisitors(host, front, gateway, preview);
   // This view also explains what is wrong with the address or the token. It calls back if the run turns out to learn
   // from visitors after all, and the choice of the view then starts over.
   (await loadViews(host)).joining(host, () => open(host, /* hasModel */ false));
+}
+
+/** List the answers that the browser keeps, if any, so that the visitor can always change and delete them. */
+async function showKept(host: AnyHost): Promise<void> {
+  if ((await storedLedgers()).size === 0) return;
+  // A view that needs the script reports its failure.
+  const views = await loadViews(host).catch(() => null);
+  views?.keptList(host);
 }
 
 /** Show the input field, wait for its first use, and hand the entered example to the full view. */
@@ -123,6 +133,7 @@ async function askPatiently<T>(
     host.box.hidden = false;
     front.showNotice(error.code === 'local_network' ? 'localNetwork' : 'unavailable');
     host.report({ ...IDLE, phase: 'failed', error });
+    void showKept(host);
   };
   // Once the policy has blocked a request, null ends the repetition.
   const response = await despiteOutage(async () => (isBlocked ? null : ask(gateway)), onOutage, host.signal);

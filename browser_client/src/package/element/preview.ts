@@ -5,7 +5,6 @@
  * An outage throws, so that the caller can try again. Any other failure gives null, and is left to the full `Client`
  * to explain, whose code is too large to load on every page view.
  */
-import { inStore, resultOf } from '../../objects/database';
 import { authorizedFetch } from '../../objects/requests';
 import { receive } from '../../objects/stalls';
 import { isWebKit } from '../../training/webkit';
@@ -13,12 +12,9 @@ import type { About } from '../api';
 import { FedbusError } from '../errors';
 import { onlyOf } from '../only_run';
 import type { RunLine } from '../run_line';
-import type { Ledger } from '../visitor/kept';
+import { storedLedgers } from '../visitor/stored_ledgers';
 
 const SILENCE_MS = 15_000;
-/** Where visitor/kept.ts stores a ledger for each run. */
-const DATABASE = 'fedbus-visitor';
-const STORE = 'kept';
 
 /** The response to `GET /runs/RUN/preview`. */
 interface RunPreview {
@@ -34,6 +30,9 @@ export interface Preview {
   readonly gateway: string;
   readonly input: About['input'] | undefined;
   readonly bytes: number | undefined;
+  readonly hasClassSums: boolean;
+  /** The key under which the browser stores answers for the run. */
+  readonly ledgerKey: string;
   /** True if this browser has stored answers for the run. */
   readonly hasAnswers: boolean;
 }
@@ -69,24 +68,19 @@ export async function previewOf(gateway: string, token?: string, device?: string
   // The token must lead to a single run, or to a single unfinished one.
   const line = onlyOf(lines ?? []);
   if (!line?.has_visitors) return null;
-  const [preview, hasAnswers, usesGpu] = await Promise.all([
+  const [preview, ledgers, usesGpu] = await Promise.all([
     read<RunPreview>(`${gateway}runs/${line.run}/preview`, token).catch(() => null),
-    keepsAnswers(gateway, line).catch(() => false),
+    storedLedgers(),
     device !== 'wasm' && !isWebKit() && hasGpu().catch(() => false),
   ]);
-  return { gateway, input: preview?.input, bytes: usesGpu ? preview?.gpu_bytes : preview?.bytes, hasAnswers };
+  const ledgerKey = gateway + line.run;
+  // A ledger with another start time belongs to an earlier run of the same name.
+  const hasAnswers = ledgers.get(ledgerKey)?.runStart === line.started_at;
+  const bytes = usesGpu ? preview?.gpu_bytes : preview?.bytes;
+  return { gateway, input: preview?.input, bytes, hasClassSums: line.has_class_sums === true, ledgerKey, hasAnswers };
 }
 
 async function hasGpu(): Promise<boolean> {
   const adapter = await navigator.gpu.requestAdapter({ powerPreference: 'low-power' });
   return adapter !== null && !adapter.info.isFallbackAdapter;
-}
-
-async function keepsAnswers(gateway: string, { run, started_at }: RunLine): Promise<boolean> {
-  // Opening the database would create it, and an unused page stores nothing.
-  const databases = await indexedDB.databases();
-  if (!databases.some(({ name }) => name === DATABASE)) return false;
-  const ledger = await inStore(DATABASE, STORE, (store) => resultOf<Ledger | undefined>(store.get(gateway + run)));
-  // A ledger with another start time belongs to an earlier run of the same name.
-  return ledger?.runStart === started_at && ledger.entries.length > 0;
 }

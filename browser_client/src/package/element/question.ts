@@ -29,10 +29,10 @@ interface Teacher extends Pick<Host<never>, 'emit'> {
   isOpen(): boolean;
   /** Return whether the visitor has declined to share their answers. */
   isDeclined(): boolean;
-  /**
-   * Give the answer to the run, asking for consent if necessary. Call `onKept` if the browser has stored the answer.
-   */
-  teach(example: Example, label: Label, onKept: () => void): Promise<void>;
+  /** Give the answer to the run, asking for consent if necessary. Return whether the browser has stored it. */
+  teach(label: Label): Promise<boolean>;
+  /** Called when `isShared` may have changed. */
+  onChange(): void;
 }
 
 export class Question {
@@ -90,7 +90,9 @@ export class Question {
   /** Return the content of `step` at rest: the given answer, or else the controls to give one. */
   #firstStep(): Node[] {
     if (this.label === undefined) return this.#controls();
-    return this.isShared ? this.#sharedAnswer(this.label) : this.#unsharedAnswer(this.label);
+    if (!this.isShared) return this.#unsharedAnswer(this.label);
+    const change = button(this.wording.text('change'), () => this.#showStep(this.#otherLabels()), 'change');
+    return [...this.#sharedAnswer(this.label), h('div', 'buttons', {}, change)];
   }
 
   #controls(): Node[] {
@@ -99,8 +101,15 @@ export class Question {
     // Only a regression predicts a `value`. It is never exactly right, so the visitor is asked for the true number.
     if (best.value !== undefined) return [this.#numberField()];
     const right = button(text('right'), () => this.#choose(best.label), 'right');
-    const wrong = button(text('wrong'), () => this.#showStep(this.#classField()), 'wrong');
+    const others = (): Node[] => this.#classField(best.label, () => this.#controls());
+    const wrong = button(text('wrong'), () => this.#showStep(others()), 'wrong');
     return [h('strong', '', {}, text('isRight')), h('div', 'buttons', {}, right, wrong)];
+  }
+
+  /** Return the controls that change a shared answer. They do not refer to the verdict, which follows each new model. */
+  #otherLabels(): Node[] {
+    if (typeof this.label === 'number') return [this.#numberField()];
+    return this.#classField(null, () => this.#firstStep());
   }
 
   #ownAnswer(label: Label): Node {
@@ -128,7 +137,7 @@ export class Question {
     const { teacher, example } = this;
     this.label = label;
     teacher.emit('fedbus-choice', { example, label, predicted: { ...this.#first!.predictions[0]! } });
-    if (teacher.isOpen() && !teacher.isDeclined()) await this.#share(label);
+    if (this.isShared || (teacher.isOpen() && !teacher.isDeclined())) await this.#share(label);
     else this.#showStep(this.#firstStep());
   }
 
@@ -136,7 +145,8 @@ export class Question {
   async #share(label: Label): Promise<void> {
     const meter = h('progress', 'progress', { ariaLabel: this.wording.text('working') });
     this.#showStep([...this.#sharedAnswer(label), h('small', 'pending', {}, this.wording.text('notSent')), meter]);
-    await this.teacher.teach(this.example, label, () => (this.isShared = true));
+    this.isShared = await this.teacher.teach(label);
+    this.teacher.onChange();
     this.#showVerdict();
     this.step.replaceChildren(...this.#firstStep());
     // Take back the focus if it was lost when the consent form closed, but not from a visitor who is typing elsewhere.
@@ -150,17 +160,17 @@ export class Question {
     return form(() => this.#choose(field.valueAsNumber), label, h('button', 'button primary', {}, text('teach')));
   }
 
-  /** Return a button for each likely class but the rejected one, and a search if the model has more. */
-  #classField(): Node[] {
+  /** Return a button for each likely class but the `rejected` one, and a search if the model has more. */
+  #classField(rejected: string | null, stepBefore: () => Node[]): Node[] {
     const { text } = this.wording;
-    const [rejected, ...likely] = this.#first!.predictions.map(({ label }) => label);
+    const likely = this.#first!.predictions.map(({ label }) => label).filter((label) => label !== rejected);
     const choices = h('div', 'buttons choices', { role: 'group', ariaLabel: text('whatIsRight') });
     const offer = (labels: readonly string[]): void => {
       choices.replaceChildren(...labels.slice(0, MAX_CHOICES).map((label) => this.#choice(label)));
       if (labels.length === 0) choices.append(h('small', '', {}, text('noMatch')));
     };
     offer(likely);
-    const back = button(text('back'), () => this.#showStep(this.#controls()), 'quiet back');
+    const back = button(text('back'), () => this.#showStep(stepBefore()), 'quiet back');
     const title = h('div', 'heading', {}, h('strong', '', {}, text('whatIsRight')), back);
     if (this.#first!.about.classes.length <= MAX_CHOICES) return [title, choices];
     const placeholder = text('search', { count: this.#first!.about.classes.length });

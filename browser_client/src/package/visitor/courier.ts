@@ -10,8 +10,8 @@ import type { Ref } from '../../schemas/generated/protocol';
 import type { GatewayMessage } from '../../tab/tab_client';
 import type { OwnExamples } from '../../training/own_examples';
 import type { Visit, VisitListeners, VisitState } from '../visit';
-import type { Entry, Ledger } from './kept';
-import type { Update } from './rule';
+import type { Ledger } from './ledger';
+import type { Batch, Update } from './ledger_edits';
 
 /**
  * Milliseconds within which the gateway assigns a place if one is free. Until then, the page says that the examples are
@@ -23,8 +23,7 @@ const USUAL_WAIT_MS = 1_500;
 export type Identity = Pick<Ledger, 'name' | 'agreement'>;
 
 /** The examples of one update: as the ledger had them, and as the worker takes them. */
-export interface Load {
-  readonly entries: readonly Entry[];
+export interface Load extends Batch {
   /** The same examples as tensors and labels, with the run and the privacy terms for which they may be used. */
   readonly own: OwnExamples;
 }
@@ -163,8 +162,7 @@ export class Courier {
     if (computing.name !== 'computing') return false;
     const { load } = computing;
     // A place's name is in the task's field `user`.
-    const answers = load.entries.map(({ id, index }) => ({ id, index }));
-    const update = { round: task.round, place: task.user, sha256, answers };
+    const update = { round: task.round, place: task.user, sha256 };
     const isRecorded = await this.sender.record(update, load, predictions);
     // The courier may have been closed while the ledger was written.
     if (this.#state !== computing) return false;
@@ -192,8 +190,8 @@ export class Courier {
     if (error?.code === 'replaced') return this.close();
     if (phase === 'failed') return this.sender.onState({ phase, error });
     const { current: taskInTraining, uploads, running: takesTasks } = this.#visit!.view;
-    // Pause the `Visit` once it has a task, so that it finishes this one without asking for the next. Pausing calls
-    // this method again.
+    // Pause the `Visit` once it has a task, so that it finishes this one and disconnects. Pausing calls this method
+    // again.
     if (taskInTraining !== null && takesTasks) return this.#visit!.pause();
     // The `Visit` reports the total of accepted updates, so an increase means that this place's update was accepted.
     const isAccepted = progress.updates! > this.updates;

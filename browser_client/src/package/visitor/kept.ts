@@ -5,76 +5,14 @@
  * id]`.
  */
 import { inStore, resultOf } from '../../objects/database';
-import type { Agreement } from '../offer';
+import { FedbusError } from '../errors';
 import type { Keepable } from '../worker/messages';
-
-const DATABASE = 'fedbus-visitor';
-const STORE = 'kept';
-
-/** What the ledger notes about one example. `id` is the digest of its content, and `index` the number of its class. */
-export interface Entry extends Omit<Keepable, 'content'> {
-  /** The rounds for which an update with this example was sent, even if the gateway never acknowledged it. */
-  rounds: readonly number[];
-  /** The first round that has accepted such an update. */
-  countedIn: number | null;
-  /** Whether the first model that predicted the example was wrong. Null until a model has predicted it. */
-  wasWrong: boolean | null;
-  /**
-   * Replaces `countedIn` in a run with class sums. It maps a class index to the round whose model has counted the
-   * example with that class. There can be several, because the visitor can change the label.
-   */
-  inModel?: Readonly<Record<number, number>>;
-}
-
-/** An example with its class. */
-export type Answer = Pick<Entry, 'id' | 'index'>;
-
-/**
- * An update that may have left the browser, and of which it is not known yet whether it counts. Only runs with class
- * sums need this, as count_once.ts explains.
- */
-export interface Unsettled {
-  readonly round: number;
-  /** The receipt lists the update's digest under this name. */
-  readonly place: string;
-  readonly sha256: string;
-  /** The page's public token at that time. With another token, the gateway takes this browser for another visitor. */
-  readonly token: string;
-  answers: readonly Answer[];
-  /** Whether the gateway has confirmed the upload. The update may still not count. */
-  isAccepted: boolean;
-}
-
-/**
- * All that a browser stores about its visitor. It stays when the examples are deleted. Otherwise the visitor would get
- * a new name, and with it a second task in the same round.
- */
-export interface Ledger {
-  /** The time at which the run started. It keeps a later run with the same name from getting the examples. */
-  readonly runStart: string;
-  /** The client's name at the gateway. */
-  readonly name: string;
-  /** What the visitor has consented to. */
-  agreement: Agreement;
-  /** The only tab that trains: the one that the visitor has used last. */
-  tab: string;
-  entries: Entry[];
-  /** The number of examples that a model has predicted, and how many of them it got wrong. */
-  judged: number;
-  corrected: number;
-  /** The oldest first. */
-  unsettled?: Unsettled[];
-}
-
-export const isSameAnswer = (first: Answer, second: Answer): boolean =>
-  first.id === second.id && first.index === second.index;
-
-/** Return the entries of those answers that are still kept, with the same label. */
-export const entriesOf = ({ entries }: Ledger, answers: readonly Answer[]): Entry[] =>
-  entries.filter((entry) => answers.some((answer) => isSameAnswer(answer, entry)));
+import type { Ledger } from './ledger';
+import { type FirstLedger, migrated } from './migration';
+import { DATABASE, STORE } from './stored_ledgers';
 
 /** Takes the stored ledger, and returns the one to store. Null stands for no ledger. */
-type LedgerChange = (ledger: Ledger | null) => Ledger | null;
+export type LedgerChange = (ledger: Ledger | null) => Ledger | null;
 type Contents = Map<string, Keepable['content']>;
 
 interface Outcome {
@@ -82,6 +20,9 @@ interface Outcome {
   readonly contents: Contents;
   readonly isChanged: boolean;
 }
+
+export const storageError = (cause: unknown): FedbusError =>
+  new FedbusError('storage', `the browser cannot store data (${cause})`, 'Allow it, or free some space.');
 
 /** This tab's copy of what is stored, as of its latest `change`. */
 export class Kept {
@@ -93,7 +34,7 @@ export class Kept {
   readonly #otherTabs: BroadcastChannel | undefined;
 
   constructor(
-    private readonly key: string,
+    readonly key: string,
     private readonly runStart: string,
   ) {
     try {
@@ -108,7 +49,10 @@ export class Kept {
     this.#otherTabs?.addEventListener('message', listener, { signal });
   }
 
-  /** Read what other tabs have stored, and store the ledger that `edit` returns. `added` are its new examples. */
+  /**
+   * Read what other tabs have stored, and store the ledger that `edit` returns. `added` are its new examples. Throws
+   * FedbusError.
+   */
   async change(edit: LedgerChange, added: readonly Keepable[] = []): Promise<void> {
     const inMemory = new Map(this.contents);
     for (const { id, content } of added) inMemory.set(id, content);
@@ -120,7 +64,7 @@ export class Kept {
       });
     } catch (error) {
       // Fall back to memory only if storage has never worked. Any other failure, such as a full disk, is reported.
-      if (this.hasStorage) throw error;
+      if (this.hasStorage) throw error instanceof FedbusError ? error : storageError(error);
       outcome = await this.#apply(edit, inMemory);
     }
     this.ledger = outcome.ledger;
@@ -130,7 +74,10 @@ export class Kept {
 
   /** Edit the ledger in the transaction of `store`, or without a store only in memory. */
   async #apply(edit: LedgerChange, inMemory: Contents, store?: IDBObjectStore): Promise<Outcome> {
-    const before = store ? await resultOf<Ledger | undefined>(store.get(this.key)) : this.ledger;
+    // Without a store, a copy keeps an edit that throws from changing anything.
+    const before = store
+      ? await resultOf<Ledger | FirstLedger | undefined>(store.get(this.key))
+      : structuredClone(this.ledger);
     // A page that was opened during an earlier run must not delete the examples of the present one.
     if (before && before.runStart > this.runStart) return { ledger: null, contents: new Map(), isChanged: false };
 
@@ -138,7 +85,7 @@ export class Kept {
     const idsBefore = new Set(before?.entries.map(({ id }) => id));
     const jsonBefore = JSON.stringify(before ?? null);
     const isOfThisRun = before?.runStart === this.runStart;
-    const ledger = edit(isOfThisRun ? before : null);
+    const ledger = edit(isOfThisRun ? migrated(before) : null);
     const isChanged = JSON.stringify(ledger) !== jsonBefore;
 
     const contents: Contents = new Map();

@@ -1,6 +1,6 @@
 /** The interface of the rules that decide when answers are sent. */
-import type { Places, SharedModel } from '../../schemas/generated/gateway';
-import type { Answer, Entry, Ledger } from './kept';
+import type { Places } from '../../schemas/generated/gateway';
+import type { Entry, Ledger } from './ledger';
 
 /** The number of the open round, and the most examples that one of its updates may contain. */
 export type Round = Pick<Places, 'round' | 'max_examples'>;
@@ -8,35 +8,25 @@ export type Round = Pick<Places, 'round' | 'max_examples'>;
 /** Whether a visitor needs a place now, in a later round, or not at all. */
 export type Need = 'now' | 'later' | 'none';
 
-/** An update that is about to leave the browser. */
-export interface Update {
-  readonly round: number;
-  readonly place: string;
-  readonly sha256: string;
-  /** The id and the class index of each example from which the update was computed. */
-  readonly answers: readonly Answer[];
-}
-
-/** Changes the ledger in place. */
-export type Edit = (ledger: Ledger) => void;
-
 /**
  * For each update, `Visitor` (visitor.ts) goes through these steps:
  * 1. It asks for a place while `need` returns `now`.
  * 2. With a place, it computes an update from the examples of `batch`.
- * 3. It checks each example with `maySend`, and calls `noteSent`. Both happen in one transaction on the ledger, so that
- *    no other tab can send the same examples in between.
- * 4. It uploads the update, and calls `noteAccepted` if the gateway confirms it.
+ * 3. It checks each example with `maySend`, and notes the update. Both happen in one transaction on the ledger, so
+ *    that no other tab can send the same examples in between.
+ * 4. It uploads the update.
  */
 export interface Rule {
   readonly sendsClassSums: boolean;
-  /** Milliseconds for which the model and the connection stay open, in case the visitor gives another answer. */
+  /** Milliseconds for which the model stays open, in case the visitor gives another answer. */
   readonly lingerMs: number;
   /** True if this browser has taken part in as many rounds as the run's privacy terms allow. */
   readonly isSpent: boolean;
 
   /** Read again what the rule stores outside the ledger. It is called after a change of the ledger. */
   refresh(ledger: Ledger | null): Promise<void>;
+  /** Return whether the consent and the run's terms allow any further update. */
+  allowsUpdates(ledger: Ledger): boolean;
   /** Return when the visitor needs a place, given that `round` is open. */
   need(ledger: Ledger, round: Round): Need;
   /** Return the examples of an update for this round. */
@@ -45,21 +35,6 @@ export interface Rule {
   maySend(ledger: Ledger, entry: Entry, round: number): boolean;
   /** Return whether the round takes nothing more from this visitor. */
   isFull(ledger: Ledger, round: Round): boolean;
-
-  /** Record an update just before it leaves the browser. */
-  noteSent(ledger: Ledger, update: Update): void;
-  /** Record that the gateway has accepted an update. */
-  noteAccepted(ledger: Ledger, update: Update): void;
-  /**
-   * Find out which earlier updates have gone into a model, which an accepted upload does not guarantee. `Visitor` calls
-   * this whenever it has polled the run's state (`model`), and applies the returned edits.
-   */
-  review(ledger: Ledger, model: SharedModel): Promise<Edit[]>;
-
-  /** Return the round for which the gateway has accepted an update with this example, or null. */
-  arrivedIn(ledger: Ledger, entry: Entry): number | null;
-  /** Return whether an example will not be sent again. */
-  isFinished(ledger: Ledger, entry: Entry): boolean;
   /** Return the examples that may be deleted to make room for new ones, the oldest first. */
   dispensable(ledger: Ledger): Entry[];
 }

@@ -3,11 +3,13 @@
  *
  * Answers are first `queued`, `sending` or `offline`, or wait for the `nextRound`. They have `arrived` once the gateway
  * has accepted an update with them, and are `lost` if that can no longer happen. After arrival, the status follows the
- * model that will include them, from `waiting` through `coming` to `here`.
+ * model that will include them, from `waiting` through `coming` to `here` or `withheld`.
  */
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { KeptExample, VisitorState, VisitorStatus } from '../api';
-import type { Entry, Kept, Ledger } from './kept';
+import { type AnswerState, stateOf } from './answer_state';
+import type { Kept } from './kept';
+import type { Ledger } from './ledger';
 import type { Rule } from './rule';
 import { textOf } from './words';
 
@@ -17,28 +19,53 @@ import { textOf } from './words';
  */
 export type Activity = 'offline' | 'sending' | 'queued';
 
-export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: Activity): VisitorState {
+type Stored = Pick<Kept, 'ledger' | 'contents' | 'hasStorage'>;
+
+const PUBLIC_STATES: Readonly<Record<AnswerState['name'], KeptExample['state']>> = {
+  waiting: 'waiting',
+  sent: 'waiting',
+  accepted: 'arrived',
+  counted: 'arrived',
+  dropped: 'dropped',
+  lost: 'lost',
+};
+
+/** `isCurrent` is false while `model` may be out of date, so that nothing is said about the next model. */
+export function describe(
+  kept: Stored,
+  rule: Rule,
+  model: SharedModel,
+  activity: Activity,
+  isCurrent: boolean,
+): VisitorState {
   const { ledger } = kept;
   const { places } = model;
-  const entries = ledger?.entries ?? [];
-  const arrivalRounds = entries.map((entry) => rule.arrivedIn(ledger!, entry));
-  const underway = entries.filter((_, index) => arrivalRounds[index] === null);
+  // The last update that the privacy budget allows has spent it before it leaves.
+  const maySend = ledger !== null && places !== null && (activity === 'sending' || rule.allowsUpdates(ledger));
+  const examples = examplesOf(kept, maySend);
+  const count = (state: KeptExample['state']): number => examples.filter((example) => example.state === state).length;
   // This is one status for all answers together.
-  const answers = entries.length > 0 ? fateOf(underway, ledger!, rule, model, activity) : null;
+  let answers: VisitorStatus['answers'] = null;
+  if (count('waiting') > 0) answers = activity === 'queued' && rule.isFull(ledger!, places!) ? 'nextRound' : activity;
+  else if (count('lost') > 0) answers = 'lost';
+  else if (count('arrived') > 0) answers = 'arrived';
   const missing = places ? Math.max(0, places.count - places.taken) : 0;
   // Report on the next model only once this visitor has nothing more to send in the current round.
   const isDoneForThisRound = answers === 'arrived' || answers === 'nextRound';
   const status: VisitorStatus = {
     answers,
-    arrived: entries.length - underway.length,
-    model: isDoneForThisRound ? nextModel(arrivalRounds, model, missing) : null,
+    arrived: count('arrived'),
+    dropped: count('dropped'),
+    model: isDoneForThisRound && isCurrent ? nextModel(ledger!, model, missing) : null,
     missing,
     end: endOf(rule, model),
   };
   return {
     text: textOf(status),
     status,
-    examples: entries.map((entry, index) => shown(kept, entry, arrivalRounds[index] !== null)),
+    examples,
+    classes: ledger?.classes ?? [],
+    pseudonyms: pseudonymsOf(ledger),
     isStored: kept.hasStorage,
     missing,
     model: model.round,
@@ -46,31 +73,22 @@ export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: A
   };
 }
 
-/** Return the status of the visitor's answers, of which those in `underway` have not arrived. */
-function fateOf(
-  underway: readonly Entry[],
-  ledger: Ledger,
-  rule: Rule,
-  { places }: SharedModel,
-  activity: Activity,
-): VisitorStatus['answers'] {
-  if (underway.length === 0) return 'arrived';
-  if (activity === 'sending') return activity;
-  // Answers are lost if no round follows, if this browser's privacy budget is spent, or if none will be sent again.
-  const areGivenUp = underway.every((entry) => rule.isFinished(ledger, entry));
-  if (places === null || rule.isSpent || areGivenUp) return 'lost';
-  if (activity === 'queued' && rule.isFull(ledger, places)) return 'nextRound';
-  return activity;
-}
-
-/**
- * Return whether the model that includes the answers is `here`, `waiting` for `missing` visitors, or `coming` because
- * its round is full. `rounds` has the round in which each answer has arrived, or null.
- */
-function nextModel(rounds: readonly (number | null)[], model: SharedModel, missing: number): VisitorStatus['model'] {
-  if (rounds.every((round) => round !== null && round <= model.round)) return 'here';
-  if (model.places === null) return null;
-  return missing > 0 ? 'waiting' : 'coming';
+/** Return the state of the model that includes all answers which are not dropped or lost. */
+function nextModel(ledger: Ledger, model: SharedModel, missing: number): VisitorStatus['model'] {
+  const { places } = model;
+  const states = ledger.entries.map((entry) => stateOf(ledger, entry));
+  const isInNoModel = (state: AnswerState): boolean => {
+    // Earlier versions noted an answer as counted while its round was open.
+    if (state.name === 'counted') return places !== null && state.round >= places.round;
+    return state.name !== 'dropped' && state.name !== 'lost';
+  };
+  if (states.some(isInNoModel)) {
+    if (places === null) return null;
+    return missing > 0 ? 'waiting' : 'coming';
+  }
+  const isShared = states.every((state) => state.name !== 'counted' || state.round <= model.round);
+  if (isShared) return 'here';
+  return model.awaits_score ? 'coming' : 'withheld';
 }
 
 /**
@@ -81,10 +99,22 @@ function endOf(rule: Rule, model: SharedModel): VisitorStatus['end'] {
   return rule.isSpent ? 'spent' : null;
 }
 
-/** Return a stored example in its public form. `counted` is true if it has arrived. */
-function shown({ contents }: Kept, { id, label }: Entry, counted: boolean): KeptExample {
-  const { example } = contents.get(id)!;
-  return { id, label, counted, example: example instanceof ArrayBuffer ? pictureOf(example) : example };
+/** Return the stored examples in their public form. Those that still wait are lost unless the page `maySend`. */
+export function examplesOf({ ledger, contents }: Stored, maySend: boolean): KeptExample[] {
+  return (ledger?.entries ?? []).map((entry) => {
+    const { id, label } = entry;
+    const stored = contents.get(id)!.example;
+    const example = stored instanceof ArrayBuffer ? pictureOf(stored) : stored;
+    let state = PUBLIC_STATES[stateOf(ledger!, entry).name];
+    if (state === 'waiting' && !maySend) state = 'lost';
+    return { id, label, state, counted: state === 'arrived', example };
+  });
+}
+
+/** Return the names by which the operator can take this browser's answers out. That needs class sums without masks. */
+export function pseudonymsOf(ledger: Ledger | null): readonly string[] {
+  const facts = ledger?.agreement.offer.facts;
+  return facts?.hasClassSums && facts.masks === null ? ledger!.pseudonyms : [];
 }
 
 /**

@@ -6,12 +6,13 @@
 import { type Claim, decideClaim, usedRounds } from '../../privacy/own_rounds';
 import type { Terms } from '../../privacy/policy';
 import { VISITOR_ROUNDS } from '../../schemas/generated/constants';
-import { entriesOf, type Entry, type Ledger } from './kept';
-import type { Edit, Need, Round, Rule, Update } from './rule';
+import { attemptsOf, roundsIn } from './answer_state';
+import type { Entry, Ledger } from './ledger';
+import type { Need, Round, Rule } from './rule';
 
 export class TrainRepeatedly implements Rule {
   readonly sendsClassSums = false;
-  /** Engine and connection do not wait for further examples, because the round would take no second update. */
+  /** The engine does not wait for further examples, because the round would take no second update. */
   readonly lingerMs = 0;
   /** The rounds of a protected run in which this browser has trained. */
   #claimed: readonly number[] = [];
@@ -34,6 +35,10 @@ export class TrainRepeatedly implements Rule {
     if (this.terms) this.#claimed = await usedRounds(this.terms);
   }
 
+  allowsUpdates(): boolean {
+    return !this.isSpent;
+  }
+
   /**
    * Return when the visitor should ask for a task. Without protection, it is never `later`: if the visitor has already
    * sent an update in this round, the gateway keeps the request waiting until the next one.
@@ -45,45 +50,22 @@ export class TrainRepeatedly implements Rule {
 
   /** Return the examples for the next update, the least used ones first. */
   batch(ledger: Ledger, { max_examples }: Round): Entry[] {
+    const uses = (entry: Entry): number => roundsIn(attemptsOf(ledger, entry));
     return ledger.entries
       .filter((entry) => this.maySend(ledger, entry))
-      .sort((first, second) => first.rounds.length - second.rounds.length)
+      .sort((first, second) => uses(first) - uses(second))
       .slice(0, max_examples);
   }
 
+  /** An answer of a dropped round is not trained again, even if an earlier model has it. */
   maySend(ledger: Ledger, entry: Entry): boolean {
-    return !this.isFinished(ledger, entry);
+    const attempts = attemptsOf(ledger, entry);
+    return roundsIn(attempts) < VISITOR_ROUNDS && !attempts.some(({ isDropped }) => isDropped);
   }
 
   /** Return whether the visitor has already sent their one update of this round. */
-  isFull({ entries }: Ledger, { round }: Round): boolean {
-    return entries.some(({ rounds }) => rounds.includes(round));
-  }
-
-  /**
-   * Record nothing more when an update leaves. The caller adds the round to each entry, which is all this rule needs.
-   */
-  noteSent(): void {}
-
-  /** Record the first round in which the gateway has accepted each example of the update. */
-  noteAccepted(ledger: Ledger, { answers, round }: Update): void {
-    for (const entry of entriesOf(ledger, answers)) entry.countedIn ??= round;
-  }
-
-  /**
-   * Return no corrections to the ledger. A lost update costs only one of an example's rounds, so this rule does not ask
-   * the gateway which past updates have counted.
-   */
-  async review(): Promise<Edit[]> {
-    return [];
-  }
-
-  arrivedIn(_: Ledger, entry: Entry): number | null {
-    return entry.countedIn;
-  }
-
-  isFinished(_: Ledger, entry: Entry): boolean {
-    return entry.rounds.length >= VISITOR_ROUNDS;
+  isFull({ updates }: Ledger, { round }: Round): boolean {
+    return updates.some((update) => update.round === round);
   }
 
   /** This rule gives up no example to make room for new ones. */

@@ -2,9 +2,9 @@
  * Steers a page in a run with visitors. `Client` loads this module as `client-visitor.js`. An answer takes these steps:
  *
  * 1. `add` asks for consent, unless its state is `given` (consent_state.ts).
- * 2. The answer goes into the ledger (kept.ts).
- * 3. After each change of the ledger and each poll of the run, the run's `Rule` decides whether the visitor needs a
- *    place.
+ * 2. The answer goes into the ledger (ledger.ts). Neither step needs the gateway.
+ * 3. Each poll of the run reviews what has become of earlier updates (review.ts). After that, and after each change of
+ *    the ledger, the run's `Rule` decides whether the visitor needs a place.
  * 4. The `Courier` asks for the place, computes an update, and uploads it once `#record` has noted it in the ledger.
  *
  * A `Visitor` outlives the client's sessions, each of which calls `start`.
@@ -14,7 +14,7 @@ import { offerOf, readStatement } from '../../privacy/offer';
 import type { SharedModel } from '../../schemas/generated/gateway';
 import { joinShards } from '../../training/shards';
 import type { ClientOptions, Offer, Phase, VisitorState } from '../api';
-import type { FedbusError } from '../errors';
+import { FedbusError } from '../errors';
 import type { Gateway, Survey } from '../gateway';
 import type { Agreement } from '../offer';
 import type { RunLine } from '../run_line';
@@ -23,15 +23,32 @@ import type { Keepable } from '../worker/messages';
 import { consentState } from './consent_state';
 import { CountOnce } from './count_once';
 import { Courier, type Identity, type Load } from './courier';
-import { entriesOf, Kept, type Ledger } from './kept';
-import { addEntries, deleteEntries, noteUse } from './ledger_edits';
-import type { Edit, Need, Rule, Update } from './rule';
+import { Kept, type LedgerChange, storageError } from './kept';
+import { type Edit, entriesOf, type Ledger } from './ledger';
+import {
+  addEntries,
+  deleteEntries,
+  noteAccepted,
+  noteSent,
+  notKept,
+  relabel,
+  type Update,
+  verdictsOf,
+} from './ledger_edits';
+import { review } from './review';
+import type { Need, Rule } from './rule';
 import { type Activity, describe } from './status';
 import { TrainRepeatedly } from './train_repeatedly';
 import { offerFor } from './words';
 
+export { forgetStored, relabelStored, shelves } from './shelves';
+
 /** Most examples that a browser keeps for a run. Photos of 224 × 224 pixels then take about 35 MB. */
 const MAX_KEPT = 200;
+/** Most classes that the ledger lists. It is written at each change, and a language model has a class for each token. */
+const MAX_CLASSES = 2_000;
+/** The codes of failed polls that waiting does not mend. */
+const REFUSALS = ['token', 'role', 'origin_refused', 'no_run', 'run_unknown'];
 /** Milliseconds between two polls of the round. */
 const POLL_MS = 2_000;
 /** After so many intervals without a change, polling slows down by this factor. */
@@ -40,11 +57,9 @@ const QUIET_POLLS = 5;
 /** The `Client` that has created the `Visitor`. It asks the page for consent, and reports state and errors. */
 interface Parent {
   /**
-   * This and the next value are passed in, because this script must not import client.js. That import would deadlock in
-   * a bundled page that awaits `add` at its top level.
+   * The digests of the manifests whose models the page has already downloaded. This script must not import them from
+   * client.js. That import would deadlock in a bundled page that awaits `add` at its top level.
    */
-  readonly FedbusError: typeof FedbusError;
-  /** The digests of the manifests whose models the page has already downloaded. */
   readonly downloadedArtifacts: ReadonlySet<string>;
   readonly gateway: Gateway;
   readonly settings: Settings;
@@ -55,7 +70,7 @@ interface Parent {
 }
 
 function ruleOf(line: RunLine, gateway: Gateway): Rule {
-  if (line.has_class_sums) return new CountOnce(gateway.token, (...query) => gateway.receipt(line.run, ...query));
+  if (line.has_class_sums) return new CountOnce(gateway.token);
   // The terms are known once they are signed. Otherwise the rule later takes them from the consent.
   const signing = offerOf(line, readStatement);
   return new TrainRepeatedly(signing.state === 'open' ? signing.terms : null);
@@ -69,7 +84,7 @@ export class Visitor {
   /** The browser's name at the gateway, if the ledger does not contain one yet. */
   readonly #newName = secretName();
   /** The run's entry in the gateway's list. `run` is its name, and `started_at` tells runs with one name apart. */
-  readonly #run: RunLine;
+  #run: RunLine;
   readonly #kept: Kept;
   readonly #rule: Rule;
   readonly #courier: Courier;
@@ -78,22 +93,28 @@ export class Visitor {
   /** The number of polling intervals since the ledger or the run has changed. */
   #quietPolls = 0;
   #hasPollFailed = false;
+  /** True from an answer until the next poll, which then checks that the run is still the same. */
+  #hasNewAnswers = false;
+  #lastPoll = Promise.resolve();
+  /** The poll that waits for its turn, if any. */
+  #nextPoll: Promise<void> | null = null;
   /** The end of the queue in which changes of the ledger wait for each other. */
   #lastChange: Promise<unknown> = Promise.resolve();
   /** The number of queued changes of the ledger. `#steer` waits for 0, so that it never acts on old data. */
   #openChanges = 0;
-  /** The number of unfinished polls that `#onReturn` has started. Meanwhile, the round's count of visitors is stale. */
+  /** The number of unfinished calls of `#thenPoll`. */
   #awaitedPolls = 0;
   #shown: VisitorState | null = null;
 
   /**
    * The caller has checked that the token has just one run, `survey.only`. `state` is that run's state as of the last
-   * poll. Its `places` are null after the run's end.
+   * poll. Its `places` are null after the run's end. `classes` are those of its model.
    */
   constructor(
     private readonly parent: Parent,
     readonly survey: Survey,
     private state: SharedModel,
+    private readonly classes: readonly string[],
   ) {
     this.#run = survey.only!;
     this.#kept = new Kept(parent.gateway.url + this.#run.run, this.#run.started_at);
@@ -119,38 +140,50 @@ export class Visitor {
     };
     document.addEventListener('visibilitychange', onAttention, { signal });
     addEventListener('focus', () => void this.#takeOver(), { signal });
-    this.#show();
-    await this.#takeOver();
-    while (!signal.aborted) {
-      if (this.#isPollDue()) await this.#poll();
+    addEventListener('online', () => void this.#poll(), { signal });
+    await this.#thenPoll(() => this.#takeOver());
+    for (;;) {
       await sleep(POLL_MS);
+      if (signal.aborted) return;
+      if (this.#isPollDue()) await this.#poll();
     }
   }
 
   /**
    * Ask for consent unless the visitor has given it, and keep the examples. Return false if the visitor declines.
-   * `noun` names the examples in the consent, such as "images". `open` are the gateway's open runs now.
+   * `noun` names the examples in the consent, such as "images".
    */
-  async add(noun: string, examples: readonly Keepable[], open: readonly RunLine[]): Promise<boolean> {
-    const [agreement] = await Promise.all([this.#agreement(noun, open), this.#reread()]);
-    const consent = consentState(this.#kept, agreement);
-    const polled = this.#poll();
-    if (consent !== 'given') {
+  async add(noun: string, examples: readonly Keepable[]): Promise<boolean> {
+    await this.#reread();
+    if (!this.state.is_open) {
+      const areKept = examples.every(({ id }) => this.#kept.contents.has(id));
+      if (!areKept) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
+      await this.#edit((ledger) => addEntries(ledger, examples));
+      return true;
+    }
+    const agreement = await this.#agreement(noun);
+    if (consentState(this.#kept, agreement) !== 'given') {
       const agrees = await this.#askForConsent(agreement);
       if (!agrees) return false;
     }
-    // Wait for the poll only if there is no room. It may show that older examples are in a model, and can be deleted.
-    if (this.#kept.contents.size + examples.length > MAX_KEPT) await polled;
-    await this.#store((before) => this.#withExamples(before, agreement, examples), examples);
+    // Wait for the gateway only if there is no room. Older examples may be in a model by now, and can then be deleted.
+    if (this.#kept.contents.size + examples.length > MAX_KEPT) await this.#poll();
+    await this.#storeAnswers((before) => this.#withExamples(before, agreement, examples), examples);
     return true;
+  }
+
+  /** Give a kept example another label, or the same one again. */
+  relabel(id: string, label: string | number): Promise<void> {
+    return this.#storeAnswers((ledger) => {
+      if (ledger === null) throw notKept();
+      relabel(ledger, id, label, this.classes);
+      return this.#inCharge(ledger);
+    });
   }
 
   /** Delete one example, or all. */
   forget(id?: string): Promise<void> {
-    return this.#edit((ledger) => {
-      const unwanted = ledger.entries.filter((entry) => entry.id === (id ?? entry.id));
-      deleteEntries(ledger, unwanted);
-    });
+    return this.#edit((ledger) => deleteEntries(ledger, id));
   }
 
   #stop(): void {
@@ -161,12 +194,11 @@ export class Visitor {
   // The consent
 
   /** Return what the visitor has to agree to. Throws FedbusError if the run takes no answers now. */
-  async #agreement(noun: string, open: readonly RunLine[]): Promise<Agreement> {
-    const { gateway, FedbusError } = this.parent;
-    const { run, started_at } = this.#run;
-    const line = open.find((line) => line.run === run && line.started_at === started_at);
-    if (line === undefined) throw new FedbusError('no_run', `the run ${run} is over`);
-    const asked = await gateway.agreement([line], { run, noun });
+  async #agreement(noun: string): Promise<Agreement> {
+    const { run } = this.#run;
+    const agreement = (): Promise<Agreement | null> => this.parent.gateway.agreement([this.#run], { run, noun });
+    // Only terms that were not signed at the last check need the gateway.
+    const asked = (await agreement()) ?? (await this.#checkRun().then(agreement));
     if (asked === null) throw new FedbusError('no_run', `the run ${run} waits for its helpers`);
     return { ...asked, offer: offerFor(asked, this.#rule.sendsClassSums) };
   }
@@ -190,23 +222,38 @@ export class Visitor {
 
   /** Return the ledger with the new examples and their consent. Throws FedbusError if there is no room for them. */
   #withExamples(before: Ledger | null, agreement: Agreement, examples: readonly Keepable[]): Ledger {
-    const empty = { runStart: this.#run.started_at, name: this.#newName, entries: [], judged: 0, corrected: 0 };
-    const ledger: Ledger = { ...(before ?? empty), agreement, tab: this.#tabId };
+    const identity = { version: 2, runStart: this.#run.started_at, name: this.#newName, tab: '' } as const;
+    const empty = { ...identity, classes: [], round: 0, pseudonyms: [], entries: [], updates: [] };
+    const ledger = this.#inCharge({ ...(before ?? empty), agreement });
     addEntries(ledger, examples);
     const excess = Math.max(0, ledger.entries.length - MAX_KEPT);
     const dispensable = this.#rule.dispensable(ledger);
     if (dispensable.length < excess) {
-      throw new this.parent.FedbusError('examples', `a browser keeps at most ${MAX_KEPT} examples`, 'Delete some.');
+      throw new FedbusError('examples', `a browser keeps at most ${MAX_KEPT} examples`, 'Delete some.');
     }
-    deleteEntries(ledger, dispensable.slice(0, excess));
+    for (const { id } of dispensable.slice(0, excess)) deleteEntries(ledger, id);
     return ledger;
   }
 
-  /** Make this the only tab of the browser that sends. */
+  /** Make this the only tab of the browser that sends, and fill in what a migrated ledger lacks. Return the ledger. */
+  #inCharge(ledger: Ledger): Ledger {
+    ledger.tab = this.#tabId;
+    ledger.classes = this.classes.length <= MAX_CLASSES ? this.classes : [];
+    for (const update of ledger.updates) update.token ??= this.parent.gateway.token;
+    return ledger;
+  }
+
   #takeOver(): Promise<void> {
-    return this.#editOrStop((ledger) => {
-      ledger.tab = this.#tabId;
-    });
+    return this.#editOrStop((ledger) => void this.#inCharge(ledger));
+  }
+
+  /** Resolve once answers are stored. They are sent after the next poll. */
+  #storeAnswers(change: LedgerChange, added?: readonly Keepable[]): Promise<void> {
+    const stored = this.#store(change, added);
+    this.#hasNewAnswers = true;
+    // The caller gets a failure.
+    void this.#thenPoll(() => stored.catch(() => undefined));
+    return stored;
   }
 
   /** Edit the ledger where no caller could handle a failure. A failure therefore stops the client. */
@@ -228,15 +275,13 @@ export class Visitor {
   }
 
   /** Change what is kept after all earlier changes, and act on the result. */
-  #store(change: (ledger: Ledger | null) => Ledger | null, added?: readonly Keepable[]): Promise<void> {
-    const { FedbusError } = this.parent;
+  #store(change: LedgerChange, added?: readonly Keepable[]): Promise<void> {
     const store = async (): Promise<void> => {
       try {
         await this.#kept.change(change, added);
         await this.#rule.refresh(this.#kept.ledger);
       } catch (error) {
-        if (error instanceof FedbusError) throw error;
-        throw new FedbusError('storage', `the browser cannot store data (${error})`, 'Allow it, or free some space.');
+        throw error instanceof FedbusError ? error : storageError(error);
       } finally {
         this.#openChanges -= 1;
       }
@@ -253,27 +298,68 @@ export class Visitor {
 
   /** Count one interval, and return whether to poll. Polls are needed only for a visible status or a pending upload. */
   #isPollDue(): boolean {
-    const isWatched = this.#kept.contents.size > 0 && !document.hidden;
-    if (!isWatched && this.#need === 'none') return false;
+    if (document.hidden && this.#need === 'none') return false;
     this.#quietPolls += 1;
     return this.#quietPolls < QUIET_POLLS || this.#quietPolls % QUIET_POLLS === 0;
   }
 
+  /**
+   * Make a change, and then poll. Until that is done, the state of the run counts as out of date: nothing new is sent,
+   * and the status is silent about the next model.
+   */
+  async #thenPoll(change: () => Promise<void>): Promise<void> {
+    this.#awaitedPolls += 1;
+    await change();
+    await this.#poll();
+    this.#awaitedPolls -= 1;
+    this.#steer();
+  }
+
+  /** Resolve after a poll that begins no earlier than now. Polls take turns, so no old response follows a newer one. */
+  #poll(): Promise<void> {
+    this.#nextPoll ??= this.#lastPoll.then(() => {
+      this.#nextPoll = null;
+      return this.#pollNow();
+    });
+    this.#lastPoll = this.#nextPoll;
+    return this.#nextPoll;
+  }
+
   /** Fetch the state of the run, and note what has become of earlier updates. A failure is shown as an outage. */
-  async #poll(): Promise<void> {
+  async #pollNow(): Promise<void> {
+    const checksRun = this.#hasNewAnswers || this.#hasPollFailed;
+    this.#hasNewAnswers = false;
     try {
-      const state = await this.parent.gateway.model(this.#run.run);
-      const { ledger } = this.#kept;
-      // An accepted upload may still miss the model, so the rule checks which ones have counted.
-      const edits = ledger ? await this.#rule.review(ledger, state) : [];
-      for (const edit of edits) await this.#editOrStop(edit);
-      if (!isEqual(state, this.state)) this.#quietPolls = 0;
-      this.state = state;
+      await this.#review(checksRun);
       this.#hasPollFailed = false;
-    } catch {
+    } catch (error) {
       this.#hasPollFailed = true;
+      if (REFUSALS.includes((error as FedbusError).code) && !this.#session.aborted) this.parent.fail(error);
     }
     this.#steer();
+  }
+
+  async #review(checksRun: boolean): Promise<void> {
+    const reviewed = review(this.parent.gateway, this.#run.run, this.#kept.ledger);
+    // The check explains a failure better, so it is awaited first.
+    if (checksRun) await Promise.all([this.#checkRun(), reviewed.catch(() => undefined)]);
+    const { model, edit } = await reviewed;
+    // Most polls bring no news, and need no transaction.
+    const edited = structuredClone(this.#kept.ledger);
+    if (edited !== null) edit(edited);
+    if (!isEqual(edited, this.#kept.ledger)) await this.#editOrStop(edit);
+    if (!isEqual(model, this.state)) this.#quietPolls = 0;
+    this.state = model;
+  }
+
+  /** Read the run's entry again. Throws FedbusError if this page is refused, or another run has taken the name. */
+  async #checkRun(): Promise<void> {
+    const { gateway } = this.parent;
+    // To a page whose origin is refused, the gateway seems to be down. Only a survey tells the two apart.
+    const { only } = await (this.#hasPollFailed ? gateway.survey() : gateway.runs(this.survey.isForOneRun));
+    if (only?.run !== this.#run.run) return;
+    if (only.started_at !== this.#run.started_at) throw new FedbusError('no_run', `the run ${only.run} is over`);
+    this.#run = only;
   }
 
   get #need(): Need {
@@ -291,7 +377,9 @@ export class Visitor {
     if (isInCharge) {
       // Closing gives the place back.
       if (isOutdated(courier.load, ledger)) courier.close();
-      if (courier.load === null) this.#askOrRest(ledger);
+      // Without the gateway, the engine's files would not load either.
+      const knowsRun = this.#awaitedPolls === 0 && !this.#hasPollFailed;
+      if (courier.load === null && knowsRun) this.#askOrRest(ledger);
     } else if (!courier.isWarm) {
       // A warm courier has never connected. It only keeps the model open while the visitor reads the consent.
       courier.close();
@@ -299,7 +387,7 @@ export class Visitor {
     this.#show();
   }
 
-  /** Ask for a place, or tell the courier for how many milliseconds to keep its idle engine and connection open. */
+  /** Ask for a place, or tell the courier for how many milliseconds to keep its idle engine open. */
   #askOrRest(ledger: Ledger): void {
     switch (this.#need) {
       case 'now':
@@ -330,10 +418,9 @@ export class Visitor {
     const { ledger, contents } = this.#kept;
     const { places } = this.state;
     if (ledger === null || places === null) return null;
-    // Copy the entries, so that `isOutdated` can later compare them with a ledger that is edited in place.
-    const entries = structuredClone(this.#rule.batch(ledger, { ...places, round }));
+    const entries = this.#rule.batch(ledger, { ...places, round });
     if (entries.length === 0) return null;
-    const { judged, corrected } = ledger;
+    const verdicts = verdictsOf(ledger, entries, this.parent.gateway.token);
     const own = {
       ...ledger.agreement.own!,
       // Anybody can read a page's token.
@@ -341,9 +428,9 @@ export class Visitor {
       sendsClassSums: this.#rule.sendsClassSums,
       shard: joinShards(entries.map(({ id }) => contents.get(id)!.shard)),
       labels: entries.map(({ index }) => index),
-      verdicts: { wasWrong: entries.map(({ wasWrong }) => wasWrong), judged, corrected },
+      verdicts,
     };
-    return { entries, own };
+    return { entries, verdicts, own };
   }
 
   /**
@@ -351,41 +438,51 @@ export class Visitor {
    * no other tab can send the same examples in between.
    */
   async #record(update: Update, load: Load, predictions: readonly number[]): Promise<boolean> {
+    const { token } = this.parent.gateway;
+    // A round can begin because the operator has dropped the one before, with these very answers.
+    if (this.#kept.ledger?.round !== update.round) await this.#poll();
     let isAllowed = false;
     await this.#editOrStop((ledger) => {
-      if (ledger.tab !== this.#tabId || isOutdated(load, ledger)) return;
+      if (ledger.tab !== this.#tabId || ledger.round !== update.round || isOutdated(load, ledger)) return;
+      // A receipt may have shown in the meantime that the server has higher totals than the update reports.
+      if (!isEqual(load.verdicts, verdictsOf(ledger, load.entries, token))) return;
       isAllowed = entriesOf(ledger, load.entries).every((entry) => this.#rule.maySend(ledger, entry, update.round));
-      if (!isAllowed) return;
-      noteUse(ledger, load.entries, update.round, predictions);
-      this.#rule.noteSent(ledger, update);
+      if (isAllowed) noteSent(ledger, { ...update, token }, load, predictions);
     });
     // A transaction that has failed ends the session.
     return isAllowed && !this.#session.aborted;
   }
 
   /** Finish a place. `accepted` is its update if the gateway has accepted one, and otherwise null. */
-  async #onReturn(accepted: Update | null): Promise<void> {
-    // The status says for how many visitors the round still waits. Until the next poll, that number would include this
-    // visitor, so `#show` holds it back.
-    this.#awaitedPolls += 1;
-    const noted = this.#editOrStop((ledger) => {
-      if (accepted) this.#rule.noteAccepted(ledger, accepted);
-    });
-    await Promise.all([noted, this.#poll()]);
-    this.#awaitedPolls -= 1;
-    this.#steer();
+  #onReturn(accepted: Update | null): Promise<void> {
+    const note: Edit = (ledger) => {
+      if (accepted) noteAccepted(ledger, accepted);
+    };
+    // The status says for how many visitors the round still waits. Until the next poll, that would include this one.
+    return this.#thenPoll(() => this.#editOrStop(note));
   }
 
   // The display
 
   #onState(state: Partial<VisitState>): void {
+    if (state.phase === 'failed') return void this.#onFailure(state);
     this.parent.show(state);
     if (this.#openChanges === 0) this.#show();
   }
 
+  /** Report that the courier has failed, unless an outage explains that. It then tries again afterwards. */
+  async #onFailure(state: Partial<VisitState>): Promise<void> {
+    const session = this.#session;
+    this.#courier.close();
+    this.#awaitedPolls += 1;
+    await this.#poll();
+    this.#awaitedPolls -= 1;
+    if (!this.#hasPollFailed && !session.aborted) this.parent.show(state);
+  }
+
   get #activity(): Activity {
     if (this.#hasPollFailed || this.#courier.hasLostConnection) return 'offline';
-    return this.#courier.isSending ? 'sending' : 'queued';
+    return this.#courier.isSending || this.#awaitedPolls > 0 ? 'sending' : 'queued';
   }
 
   get #phase(): Phase {
@@ -396,15 +493,19 @@ export class Visitor {
 
   /** Report the status to the page. A stopped client keeps the phase that `Client` has set. */
   #show(): void {
-    const display = describe(this.#kept, this.#rule, this.state, this.#activity);
-    const isModelStatusStale = this.#awaitedPolls > 0 && display.status.model !== null;
-    if (isModelStatusStale) return;
+    const isCurrent = this.#awaitedPolls === 0;
+    const display = describe(this.#kept, this.#rule, this.state, this.#activity, isCurrent);
+    // An arrival is announced together with the news about the model. What the visitor changes shows at once.
+    const isOnlyArrival = display.status.answers === 'arrived' && isEqual(labelsIn(display), labelsIn(this.#shown));
+    if (!isCurrent && isOnlyArrival) return;
     // The client compares by identity, so an equal state must remain the same object.
     if (!isEqual(display, this.#shown)) this.#shown = display;
     const visitor = this.#shown;
     this.parent.show(this.#session.aborted ? { visitor } : { visitor, phase: this.#phase });
   }
 }
+
+const labelsIn = (state: VisitorState | null): unknown => state?.examples.map(({ id, label }) => [id, label]);
 
 /** Return whether an example of a load has been deleted, or has got another label. */
 const isOutdated = (load: Load | null, ledger: Ledger): boolean =>

@@ -46,10 +46,20 @@ export const CORRECTING = {
   keptInPage: 'Kept only while this page is open',
   sent: '✓ arrived',
   notSent: 'not arrived yet',
+  takenOut: 'taken out',
+  neverSent: 'not arrived',
   askAgain: 'Ask the model again',
   delete: 'Delete',
   deleteOne: 'Delete {answer}',
   deleteAll: 'Delete all',
+  askDelete: {
+    one: 'Delete this answer from your browser? That does not take back what was sent.',
+    other: 'Delete all {count} answers from your browser? That does not take back what was sent.',
+  },
+  yesDelete: 'Yes, delete',
+  changeOne: 'Change {answer}',
+  saveAnswer: 'Save',
+  pseudonym: 'To have your answers taken out of the model, tell this website your alias: {name}',
   version: 'Version {count}',
   learnedFrom: { one: 'Learned from {count} answer', other: 'Learned from {count} answers' },
   consentTitle: 'Share your answers?',
@@ -80,7 +90,12 @@ export const STATUS = {
     other: 'The next model is waiting for {count} more visitors.',
   },
   modelComing: 'The next model is being made.',
+  modelWithheld: 'The new model is not in use, because it has not passed this website’s test.',
   modelHere: 'The new model is here.',
+  dropped: {
+    one: 'This website has taken {count} of your answers out. It is sent again only if you give it again.',
+    other: 'This website has taken {count} of your answers out. They are sent again only if you give them again.',
+  },
   over: 'The training is over.',
   spent: 'This browser has taken part as often as it may.',
 };
@@ -108,7 +123,8 @@ export const CONSENT = {
   keeps:
     'This browser keeps your {examples} and answers until you delete them. It may delete them earlier, even when you ' +
     'leave this page. While it has them, it does not ask again, and may send on later visits. Deleting does not take ' +
-    'back what was sent. The random name and the counts stay until this site’s data is cleared.',
+    'back what was sent. The random name, the counts and a fingerprint of each sent answer can stay until this ' +
+    'site’s data is cleared.',
 };
 
 /** The phrases of the consent that differ if a device trains, and sends a change of the weights. */

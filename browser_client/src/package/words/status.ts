@@ -3,17 +3,23 @@ import type { VisitorStatus } from '../api';
 import type { STATUS } from './english';
 import type { Wording } from './wording';
 
-const MODEL_KEYS = { waiting: 'modelWaiting', coming: 'modelComing', here: 'modelHere' } as const;
+const MODEL_KEYS = {
+  waiting: 'modelWaiting',
+  coming: 'modelComing',
+  withheld: 'modelWithheld',
+  here: 'modelHere',
+} as const;
 
 /**
- * Return up to three sentences: where the `answers` are, whether the `model` that learns from them is ready, and why no
- * further answers can count (`end`).
+ * Return up to four sentences: where the `answers` are, whether the `model` that learns from them is ready, how many
+ * were `dropped`, and why no further answers can count (`end`).
  */
 export function statusText(status: VisitorStatus, { text }: Pick<Wording<keyof typeof STATUS>, 'text'>): string {
-  const { answers, arrived, model, missing, end } = status;
+  const { answers, arrived, dropped, model, missing, end } = status;
   const sentences = [
     answers && text(answers, { count: arrived }),
     model && text(MODEL_KEYS[model], { count: missing }),
+    dropped > 0 && text('dropped', { count: dropped }),
     end && text(end),
   ];
   return sentences.filter(Boolean).join(' ');
