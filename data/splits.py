@@ -308,7 +308,7 @@ def _with_class_shares(
     sizes = sizes_of(groups)
     is_held_out = is_held_out.copy()
     for label, firsts in movable.items():
-        in_mixed = held_counts[label] - sizes[firsts] @ is_held_out[firsts]
+        in_mixed = held_counts[label] - int(sizes[firsts] @ is_held_out[firsts])
         chosen = balanced(sizes[firsts], is_held_out[firsts], wanted[label] - in_mixed)
         if 0 < in_mixed + sizes[firsts] @ chosen < totals[label]:
             is_held_out[firsts] = chosen

@@ -25,8 +25,8 @@ export function useDetails(run: OpenRun, round: number | null = null): Loadable<
 }
 
 /**
- * Return whose results to load, and whether the previous ones stand in meanwhile. They keep an open run's page from
- * flickering, but an ended run's result must not be judged by those of another model.
+ * Return whose results to load, and whether the previous ones are shown until then. They keep an open run's page
+ * from flickering, but an ended run's result must not be judged by those of another model.
  */
 export function wantedDetails(view: RunView, round: number | null): { round: number | null; keepsPrevious: boolean } {
   if (round !== null) return { round, keepsPrevious: true };

@@ -50,7 +50,9 @@ async def _label_counts(bus: EventBus, run: str) -> tuple[Counter[int], int]:
     async for stored in stored_events(bus, events_of_type(ImagesLabelled.TYPE, run)):
         if isinstance(stored.event.data, ImagesLabelled):
             by_user.setdefault(stored.event.data.user, stored.event.data)
-    labels = Counter(label for data in by_user.values() for label in data.labels if label is not None)
+    labels = Counter[int]()
+    for data in by_user.values():
+        labels.update(label for label in data.labels if label is not None)
     return labels, sum(data.by_person for data in by_user.values())
 
 
