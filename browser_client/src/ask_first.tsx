@@ -14,7 +14,7 @@ const AGREED = 'agreed';
 /** Resolve to true if the person agrees. The focus is on "Cancel", so a repeated Enter destroys nothing. */
 export async function askFirst({ title, details, action }: Question): Promise<boolean> {
   const dialog = document.createElement('dialog');
-  dialog.className = 'question';
+  dialog.className = 'ask-first';
   dialog.ariaLabel = title;
   render(
     <form method="dialog">
