@@ -433,17 +433,19 @@ def remove_dataset(directory: Path) -> bool:
     for path in (directory / MANIFEST_NAME, directory / JOURNAL_NAME):
         with contextlib.suppress(DatasetError):
             manifests[path] = read_manifest(path)
-    if not manifests:
-        return False
-    descriptions = [*manifests]
+    parts = {part.path for manifest in manifests.values() for part in manifest.parts}
+    # The receipt also lists what a killed removal has left without its manifest.
+    others = {*manifests, *DATASETS.written_in(directory)}
     if any(manifest.table is not None for manifest in manifests.values()):
-        descriptions.append(directory / SCHEMA_NAME)
-    with together(directory) as change:
-        DATASETS.remove(*descriptions)
-        for manifest in manifests.values():
-            for part in manifest.parts:
-                change.remove(directory, part.path, None)
-    return True
+        others.add(directory / SCHEMA_NAME)
+    orphans = [path for path in _PARTS.written_in(directory) if path.name not in parts]
+    if others or orphans:
+        with together(directory) as change:
+            DATASETS.remove(*others)
+            _PARTS.remove(*orphans)
+            for name in parts:
+                change.remove(directory, name, _PARTS, force=True)
+    return bool(manifests)
 
 
 def _is_unedited_schema(path: Path) -> bool:

@@ -6,10 +6,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from fedbus.bus.process.folder_listing import ListedPath, walk
+from fedbus.bus.process.folder_locks import LOCK_PREFIX
 from fedbus.data.wording import Note, printable, short
 
 SHOWN_PATH = 200
 """Characters of a skipped path that a message shows."""
+
 _SYSTEM_NAMES = {
     *("__macosx", "@eadir", "@recycle", "#recycle", "$recycle.bin", "system volume information", "lost+found"),
     *("thumbs.db", "ehthumbs.db", "desktop.ini", "icon\r"),
@@ -33,10 +35,10 @@ def files_below(
     """
 
     def skips(path: Path) -> bool:
-        if is_hidden(path.name):
+        # The running command may have put its own lock here.
+        if is_hidden(path.name) and not path.name.startswith(LOCK_PREFIX):
             hidden(path)
-            return True
-        return False
+        return is_hidden(path.name)
 
     return walk(folder, skips=skips, leave_out=leave_out)
 

@@ -45,7 +45,6 @@ class Change:
         self._work = work
         self._numbers = itertools.count()
         self._sources: dict[Path, Path] = {}
-        self._unwanted: set[Path] = set()
         self._writers: dict[Path, list[Writer]] = defaultdict(list)
         self._removers: dict[Path, list[Writer]] = defaultdict(list)
         self._forced: set[Path] = set()
@@ -74,16 +73,16 @@ class Change:
         """Enter an existing file in its receipt."""
         self._writers[self._key(path.parent) / path.name].append(writer)
 
-    def remove(self, folder: Path, name: str | Path, writer: Writer | None) -> None:
+    def remove(self, folder: Path, name: str | Path, writer: Writer, *, force: bool = False) -> None:
         """Delete a file, unless the change also adds it, or another kind still needs it."""
         key = self._key(folder) / name
-        self._unwanted.add(key)
-        if writer:
-            self._removers[key].append(writer)
+        self._removers[key].append(writer)
+        if force:
+            self._forced.add(key)
 
     def removes(self, path: Path) -> bool:
         """Return whether ``remove`` was called for a file."""
-        return self._key(path.parent) / path.name in self._unwanted
+        return self._key(path.parent) / path.name in self._removers
 
     def keep_private(self, folder: Path) -> None:
         """Restrict a folder to this account, before its files arrive."""
@@ -106,12 +105,13 @@ class Change:
         return folder.resolve().relative_to(self._real)
 
     def _moves(self, digests: dict[Path, str]) -> Moves:
-        unwanted = self._unwanted - self._sources.keys()
+        unwanted = self._removers.keys() - self._sources.keys()
         with_kind = self._writers.keys() | self._removers.keys()
         present = {key: digest_of(self._folder / key) for key in with_kind}
         existing = {key for key in (*self._sources, *unwanted) if os.path.lexists(self._folder / key)}
         equal = {key for key, digest in digests.items() if present[key] == digest}
-        leaving = {key for key in existing - equal if key in self._sources or not self._is_shared(key)}
+        shared = set(filter(self._is_shared, existing & unwanted))
+        leaving = existing - equal - shared
         self._check((leaving | self._sources.keys()) - equal - self._forced)
         moves = Moves(
             private=self._private,
@@ -125,8 +125,7 @@ class Change:
 
     def _is_shared(self, key: Path) -> bool:
         """A report and a model can have the same table of coefficients. It stays until neither needs it."""
-        kinds = {writer.kind for writer in self._removers.get(key, ())}
-        return bool(kinds) and not kinds_of(self._folder / key) <= kinds
+        return not kinds_of(self._folder / key) <= {writer.kind for writer in self._removers[key]}
 
     def _check(self, keys: set[Path]) -> None:
         paths: dict[Writer, list[Path]] = defaultdict(list)

@@ -33,8 +33,10 @@ def failed_write(error: BaseException | None) -> OSError | None:
     # The text of an OSError with another number quotes a path, which can have any words.
     if isinstance(error, OSError) and error.errno:
         return None
-    numbers = (number for number, words in _WORDS.items() if any(word in str(error) for word in words))
-    return next((OSError(number, os.strerror(number)) for number in numbers), None)
+    for number, wordings in _WORDS.items():
+        if any(words in str(error) for words in wordings):
+            return OSError(number, os.strerror(number))
+    return None
 
 
 @contextlib.contextmanager

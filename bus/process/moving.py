@@ -57,7 +57,9 @@ def move_in(folder: Path, moves: Moves, work: Path) -> None:
             whole = work / "whole"
             _apply(moves, whole, work)
             when_free(lambda: os.rename(whole, folder))
-        elif len(moves.names) < 2 or not _exchanged(folder, moves, work):
+            return
+        needs_exchange = len(moves.names) > 1
+        if not (needs_exchange and _exchanged(folder, moves, work)):
             _apply(moves, folder, work)
 
 
@@ -104,16 +106,20 @@ def _exchanged(folder: Path, moves: Moves, work: Path) -> bool:
             if not _are_outputs(own, folder, moves):
                 return False
             beside = stack.enter_context(work_folder(folder.parent))
-            hidden = beside / "twin"
+            hidden, twins_work, originals_work = beside / "twin", beside / "first", beside / "second"
+            twins_work.mkdir()
+            originals_work.mkdir()
+            # Try it early: Windows and NFS, which refuse it, could not delete the links to open files.
+            exchange_folders(twins_work, originals_work)
             _link_all([Path(), *own], folder, hidden)
-            _apply(_linked(moves, beside / "for-twin"), hidden, beside / "for-twin")
-            for_original = _linked(moves, beside / "for-original")
+            _apply(_linked(moves, twins_work), hidden, twins_work)
+            for_original = _linked(moves, originals_work)
             exchange_folders(hidden, folder)
         except OSError:
             return False
         # If this fails, the twin stays, which is whole.
         with contextlib.suppress(OSError):
-            _apply(for_original, hidden, beside / "for-original")
+            _apply(for_original, hidden, originals_work)
             exchange_folders(hidden, folder)
         # Another program may have created a file in the folder that is about to be deleted.
         known = {*own, *moves.names, *moves.receipts, *moves.last_receipts, *_subfolders(moves)}
@@ -160,8 +166,7 @@ def _link_all(names: list[Path], folder: Path, twin: Path) -> None:
 
 
 def _linked(moves: Moves, folder: Path) -> Moves:
-    """Return the same moves with further names for the arriving files, in a new folder."""
-    folder.mkdir()
+    """Return the same moves with further names for the arriving files, in this folder."""
 
     def link(source: Path) -> Path:
         path = folder / os.urandom(8).hex()

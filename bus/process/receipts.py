@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import os
 import re
+import stat
 from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.bus.process.digests import cached_sha256_of, sha256_of
+from fedbus.bus.process.systems import account_id
 
 RECEIPT = ".fedbus-outputs"
 _LINE = re.compile(rb"^([0-9a-f]{64})\t([^\t\n]+)\t([^\n]+)$", re.MULTILINE)
@@ -45,7 +47,11 @@ def as_receipt(entries: Iterable[Entry]) -> bytes:
 def may_write_receipt(folder: Path) -> bool:
     """Return whether to keep this folder's receipt. In a shared one such as ``/tmp``, it may be another account's."""
     receipt = folder / RECEIPT
-    return not os.path.lexists(receipt) or (not receipt.is_symlink() and os.access(receipt, os.W_OK))
+    if not os.path.lexists(receipt):
+        return True
+    if folder.stat().st_mode & stat.S_ISVTX and str(receipt.lstat().st_uid) != account_id():
+        return False
+    return not receipt.is_symlink() and os.access(receipt, os.W_OK)
 
 
 def digest_of(path: Path) -> str:

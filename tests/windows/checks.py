@@ -18,6 +18,9 @@ import psutil
 import fedbus
 from fedbus.bus.process import systems
 from fedbus.bus.process.files import remove_half_written, write_atomically
+from fedbus.bus.process.folder_locks import FolderBusyError, claimed
+from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.receipts import RECEIPT
 from fedbus.bus.process.temporary_folders import remove_left_behind, temporary_folder
 
 raises = TestCase().assertRaisesRegex
@@ -120,6 +123,19 @@ def check_only_the_leftovers_of_ended_processes_are_removed() -> None:
     Path(".a.999999996.tmp").touch()
     remove_half_written(Path())
     assert [*Path().glob(".*.tmp")] == [living]
+
+
+def check_a_result_is_replaced_whole_or_stays_while_a_program_has_it_open() -> None:
+    models, out = Output("model"), Path("runs/model")
+    with claimed(out):
+        with raises(FolderBusyError, "model"), claimed(out):
+            pass
+        for content in (b"first", b"second"):
+            models.write_all(out, {"a": content, "b": content})
+    with claimed(out), (out / "a").open("rb"), raises(PermissionError, ""):
+        models.write_all(out, {"a": b"third", "b": b"third"})
+    assert {(out / name).read_bytes() for name in "ab"} == {b"second"}
+    assert {path.name for path in Path("runs").rglob("*")} == {"model", "a", "b", RECEIPT}
 
 
 def run_file(path: Path) -> None:

@@ -17,6 +17,7 @@ from fedbus.artifacts.engines.runtimes import machine_runtime, onnx_runtime
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
@@ -107,7 +108,7 @@ def opened_held_out(started: RunStarted, objects: Objects, events: Sequence[Stor
         choice = choose(offered=manifest.offered)
         for role, file in choice.files(manifest).items():
             paths[role] = folder / file.sha256
-            paths[role].write_bytes(find_object(objects, file.ref))
+            write_atomically(paths[role], find_object(objects, file.ref), durable=False)
         engine = open_engine(manifest, paths, choice=choice, with_runtime=machine_runtime() in _runtimes(events))
         classes = manifest.model.classes
         scorer = HeldOutScorer(

@@ -82,6 +82,8 @@ class LocalRunner:
                 message = connection.recv()
             except EOFError:
                 message = Ended(_reason(running.process))
+            if isinstance(message, OSError):
+                raise message
             if not isinstance(message, Ended):
                 step, memory = message
                 self._largest = max(self._largest, memory)
@@ -113,11 +115,15 @@ def _reason(process: BaseProcess) -> str:
 
 
 def _run_in_process(connection: Connection, run: ExperimentRun, path: Path, workers: int) -> None:
-    """Simulate a run. Send each ``Step`` with the peak bytes so far, and at last ``Ended``."""
+    """Simulate a run. Send each ``Step`` with the peak bytes so far, and at last ``Ended`` or an OSError."""
     use_one_thread()
     options = SimulationOptions(workers)
-    problem = record(run, path, options, lambda step: connection.send((step, _memory(workers))))
-    connection.send(Ended(problem))
+    try:
+        problem = record(run, path, options, lambda step: connection.send((step, _memory(workers))))
+    except OSError as error:
+        connection.send(error)
+    else:
+        connection.send(Ended(problem))
 
 
 def _memory(workers: int) -> int:

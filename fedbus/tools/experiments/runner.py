@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.failed_writes import failed_write
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.experiments.central import simulate_central
@@ -55,7 +56,8 @@ class Runner(Protocol):
 def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: Callable[[Step], object]) -> str:
     """Simulate a run, and write its recording without the updates to ``path``. Return why it failed, or an empty text.
 
-    ``report`` gets a step after each evaluation.
+    ``report`` gets a step after each evaluation. A full disk or a limit on file sizes raises OSError, because the
+    other runs would fail too.
     """
     name = run_name(run)
 
@@ -90,7 +92,9 @@ def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: C
         run_to_end(record_run(simulated.bus, name, path, include="summary", can_continue=False))
     except FedbusError as error:
         return problem_of(error)
-    except Exception:
+    except Exception as error:
+        if failure := failed_write(error):
+            raise failure from None
         return traceback.format_exc()
     return ""
 

@@ -15,6 +15,7 @@ from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.interface import JSON_TYPE
+from fedbus.bus.process.files import write_atomically
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.wording import listed
 from fedbus.statistics.fits.families import family_of
@@ -71,7 +72,7 @@ def write_fit(
     files = {role: model_file(content, _PATHS[role]) for role, content in contents.items()}
     folder.mkdir(parents=True, exist_ok=True)
     for role, file in files.items():
-        (folder / file.path).write_bytes(contents[role])
+        write_atomically(folder / file.path, contents[role], durable=False)
     model = VectorSpec(
         architecture=name,
         values=dataset.form.shape[0],

@@ -22,6 +22,7 @@ from typing import Any
 
 from fedbus.agents.runtime.machine import ONE_THREAD
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.failed_writes import failed_write
 
 _PROGRAM = """import pkgutil, sys
 function, *descriptors = sys.argv[1].split()
@@ -156,5 +157,7 @@ def outcome_of(work: Callable[..., object], *arguments: object) -> object:
         return work(*arguments)
     except FedbusError as error:
         return error
-    except Exception:
+    except Exception as error:
+        if failure := failed_write(error):
+            return WorkerFailedError(f"a worker cannot write {failure.filename or 'a file'}: {failure.strerror}")
         return WorkerFailedError(f"a worker process failed:\n{traceback.format_exc()}")

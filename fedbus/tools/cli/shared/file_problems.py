@@ -21,6 +21,8 @@ _HINTS = {
     errno.EFBIG: "raise the limit on file sizes (ulimit -f), or write to a disk that takes larger files",
     errno.EROFS: "write to another disk",
 }
+_SQLITE_FAILURE = "disk I/O error"
+"""All that SQLite says if a file reaches the limit."""
 
 
 class FileProblemError(FedbusError):
@@ -39,15 +41,12 @@ def explaining_file_problems() -> Iterator[None]:
     try:
         yield
     except Exception as error:
+        is_explained = isinstance(error, FedbusError)
         failure = failed_write(error)
-        if isinstance(error, FedbusError) and (failure is None or str(failure.strerror) in error.message):
-            raise
-        if too_large and failure is None:
+        if failure is None and too_large and (_SQLITE_FAILURE in str(error) or not is_explained):
             failure = OSError(errno.EFBIG, os.strerror(errno.EFBIG))
         if failure is not None:
-            file = failure.filename or next(filter(None, too_large), "") or _unnamed_file()
-            message = f"cannot write {file}: {failure.strerror}"
-            raise FileProblemError(message, hint=_HINTS[failure.errno or 0]) from error
+            raise _refusal(error, failure, too_large) from None
         # Without a file, this is no mistyped path. Finding the cause takes the whole traceback.
         if isinstance(error, OSError) and error.filename is not None:
             message = f"{error.filename}: {error.strerror}"
@@ -55,11 +54,21 @@ def explaining_file_problems() -> Iterator[None]:
         raise
 
 
-def _note_too_large_files() -> list[str]:
-    """Return a list that gets a file's name, or an empty text, whenever ``ulimit -f`` refuses a write.
+def _refusal(error: Exception, failure: OSError, too_large: list[str]) -> FedbusError:
+    """Describe the refused write behind an error."""
+    hint = _HINTS[failure.errno or 0]
+    cause = str(failure.strerror)
+    if isinstance(error, FedbusError) and cause in error.message:
+        return error
+    if isinstance(error, FedbusError) and not failure.filename:
+        # Its message says what was being written.
+        return FileProblemError(f"{error.message} ({cause})", hint=hint)
+    file = failure.filename or next(filter(None, too_large), "") or _unnamed_file()
+    return FileProblemError(f"cannot write {file}: {cause}", hint=hint)
 
-    Some libraries hide that cause. SQLite, for one, reports a "disk I/O error".
-    """
+
+def _note_too_large_files() -> list[str]:
+    """Return a list that gets a file's name, or an empty text, whenever ``ulimit -f`` refuses a write."""
     files: list[str] = []
     if sys.platform != "win32":
         import resource

@@ -99,7 +99,8 @@ def test_files_that_appear_during_the_exchange_stay(tmp_path: Path, monkeypatch:
     names = iter(["before", "between"])
 
     def exchange(first: Path, second: Path) -> None:
-        (out / next(names)).write_bytes(b"mine")
+        if second == out:
+            (out / next(names)).write_bytes(b"mine")
         exchange_folders(first, second)
 
     monkeypatch.setattr(moving, "exchange_folders", exchange)

@@ -18,6 +18,7 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.experiments.run_claims import CLAIMS
 from tests import warm_python
 from tests.support.disturbed import State, state_of
+from tests.support.small_data import few_held_out
 from tests.unit.data.pictures import picture, save
 from tests.unit.tools.cli.test_outputs import COMMANDS, inputs, words_of
 
@@ -55,7 +56,9 @@ CASES = {
     "import": Case("data import-json {inputs}/json -o {out}", is_claiming=True, is_whole=False),
     "sample": Case("data sample text -o {out}", is_claiming=True),
     "export": Case(COMMANDS["export"], ("{users}", "{held_out}"), is_claiming=True),
-    "artifacts": Case("artifacts build --model mlp --data {inputs}/rows -o {out}", OTHER_SEED, is_claiming=True),
+    "artifacts": Case(
+        "artifacts build --model mlp --train full --data {inputs}/rows -o {out}", OTHER_SEED, is_claiming=True
+    ),
     "site": Case(COMMANDS["site"], ("--users 2", "--users 3"), is_claiming=True),
     "logins": Case(COMMANDS["logins"] + " --force", is_claiming=True, is_exact=False),
     "package": Case(COMMANDS["package"]),
@@ -69,7 +72,22 @@ CASES = {
     "plot": Case(COMMANDS["plot"], OTHER_RUN),
     "replay": Case("replay {inputs}/other/recording.jsonl.gz --strategy median -o {out}/models.csv"),
     "compare": Case(f"compare fedavg median --seeds 1 {SMALL} -o {{out}}", is_exact=False, is_whole=False),
+    "sweep": Case("sweep {inputs}/sweep.toml --workers 1 -o {out}", is_exact=False, is_whole=False),
+    "folds": Case(
+        "cross-validate --data {inputs}/persons --folds 2 --rounds 1 --workers 1 -o {out}",
+        is_exact=False,
+        is_whole=False,
+    ),
+    "audit": Case("audit-privacy {inputs}/other -o {out}/audit.png", is_exact=False),
 }
+SWEEP = """
+seeds = 1
+rounds = 1
+users = 2
+sources.held_out = "{held_out}"
+[[runs]]
+name = "FedAvg"
+"""
 NOTES = "notes.txt"
 
 
@@ -79,7 +97,12 @@ def sources(inputs: Path) -> Path:
     shutil.copy(inputs / "shard.safetensors", inputs / "other.safetensors")
     (inputs / "other.csv").write_text((inputs / "table.csv").read_text().replace("dose", "weight").replace(".5", ".1"))
     save(picture(2), inputs / "pictures" / "2.png")
+    header, *rows = (inputs / "table.csv").read_text().splitlines()
+    with_persons = (f"p{number % 4},{row}" for number, row in enumerate(rows))
+    (inputs / "persons.csv").write_text("\n".join([f"person,{header}", *with_persons]))
+    (inputs / "sweep.toml").write_text(SWEEP.format(held_out=few_held_out()))
     for command in (
+        "data prepare {inputs}/persons.csv --user person -o {out}/persons",
         f"simulate {SMALL} --rounds 2 --seed 5 --include all -o {{out}}/other",
         "data prepare {inputs}/table.csv -o {out}/rows",
         "data export {held_out} -o {out}/json",
@@ -168,7 +191,7 @@ def test_a_stopped_command_leaves_one_result_and_can_be_repeated(
         assert repeated == new if case.is_exact else set(repeated) == set(new)
 
 
-@pytest.mark.in_ci("model", "predict")
+@pytest.mark.in_ci("model", "predict", "compare")
 @pytest.mark.parametrize("name", CASES)
 def test_a_limit_on_file_sizes_is_named_and_changes_nothing(name: str, sources: Path, tmp_path: Path) -> None:
     case = CASES[name]
@@ -198,3 +221,9 @@ def test_a_command_that_lacks_its_input_leaves_nothing(name: str, tmp_path: Path
     result = CliRunner().invoke(app, words_of(CASES[name].command, tmp_path, tmp_path / "runs" / "out"))
     assert result.exit_code != 0
     assert os.listdir(tmp_path) == []
+
+
+def test_the_lock_of_a_folder_within_the_source_is_no_skipped_file(tmp_path: Path) -> None:
+    save(picture(1), tmp_path / "1.png")
+    result = CliRunner().invoke(app, ["data", "prepare", str(tmp_path), "-o", str(tmp_path / "out")])
+    assert (result.exit_code, "skipped" in result.output) == (0, False)
