@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest';
-import { Client } from '../../src/gateway/client';
+import { Client, type ClientView } from '../../src/gateway/client';
 import type { ServerMessage, UpdateMetrics } from '../../src/schemas/generated/protocol';
 import type { Trainer, TrainerCommand, TrainerEvent } from '../../src/training/trainer';
 import { FakeNetwork, WELCOME } from '../fakes';
@@ -81,13 +81,17 @@ const assign = (lease: string): void =>
     },
   });
 
+/** The view at each change that the client has reported. */
+let reported: ClientView[];
+
 beforeEach(() => {
+  reported = [];
   network = new FakeNetwork();
   trainer = new FakeTrainer();
   client = new Client(
     trainer,
     (handlers) => network.connection(handlers),
-    () => undefined,
+    () => reported.push({ ...client.view }),
   );
   client.start();
   trainer.becomeReady();
@@ -334,7 +338,8 @@ describe('the client', () => {
     trainer.finish('a');
     expect(client.view.connection).toBe('open');
     network.socket.receive({ type: 'upload.accepted', lease: 'a', upload: 1 });
-    expect(client.view).toMatchObject({ connection: 'closed', done: 1 });
+    expect(reported.find(({ done }) => done === 1)!.uploads).toEqual([]);
+    expect(client.view.connection).toBe('closed');
   });
 
   test('finishes its task after a pause, returns the queued one and accepts no others', () => {
