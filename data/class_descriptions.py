@@ -14,9 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from fedbus.bus.schemas.values import MAX_CLASSES
-from fedbus.data.class_name_files import read_class_names
+from fedbus.data.class_name_files import read_class_names, read_filled_lines
 from fedbus.data.class_names import check_name_lengths
-from fedbus.data.encodings import read_limited_text
 from fedbus.data.errors import ClassNamesError
 from fedbus.data.wording import quoted
 
@@ -41,9 +40,11 @@ class DescribedClasses:
 def read_classes(path: Path) -> DescribedClasses:
     """Read classes with descriptions, or any file that `read_class_names` takes. Raise ClassNamesError."""
     try:
-        text = read_limited_text(path)
+        text = read_filled_lines(path)
     except (OSError, ValueError) as error:
-        raise ClassNamesError(f"cannot read class names from {path}: {error}", hint="save them as text") from None
+        raise ClassNamesError(
+            f"cannot read class names from {path}: {error}", hint="name a text file with one class per line"
+        ) from None
     described = classes_in_json(text, str(path)) or _classes_in_table(text, str(path))
     return described or DescribedClasses(read_class_names(path))
 
@@ -71,6 +72,8 @@ def _classes_in_table(text: str, source: str) -> DescribedClasses | None:
         return None
     lines = _CODE_FENCE.sub("", text).splitlines(keepends=True)
     for number, line in enumerate(lines, 1):
+        if _DESCRIPTION_COLUMN not in line.casefold():
+            continue
         for separator in _SEPARATORS:
             header = [cell.strip().strip('"').strip().casefold() for cell in line.split(separator)]
             if _DESCRIPTION_COLUMN in header and any(name in header for name in _NAME_COLUMNS):

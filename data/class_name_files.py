@@ -6,7 +6,9 @@ The position of a name in the file is the id of its class.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 
 from fedbus.bus.schemas.values import MAX_CLASSES
@@ -14,7 +16,18 @@ from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.encodings import read_limited_text
 from fedbus.data.errors import ClassNamesError
 
+MAX_LINES = 20 * MAX_CLASSES
+"""Most lines with any text. A description can take several."""
+_FILLED_LINE = re.compile(r"^[^\S\n]*+\S.*", re.MULTILINE)
 _HINT = "write one class name per line, or a JSON list, or a JSON object from index to name"
+
+
+def read_filled_lines(path: Path) -> str:
+    """Return a file of classes without its empty lines. Raise as `read_limited_text` does, also for too many lines."""
+    lines = [line[0] for line in islice(_FILLED_LINE.finditer(read_limited_text(path)), MAX_LINES + 1)]
+    if len(lines) > MAX_LINES:
+        raise ValueError(f"it has more than {MAX_LINES:,} lines, and the maximum is {MAX_CLASSES:,} classes")
+    return "\n".join(lines)
 
 
 def _is_table(lines: Sequence[str]) -> bool:
@@ -35,7 +48,7 @@ def read_class_names(path: Path) -> tuple[str, ...]:
     `MAX_CLASSES`, or has an empty or too long one.
     """
     try:
-        text = read_limited_text(path)
+        text = read_filled_lines(path)
     except (OSError, ValueError) as error:
         raise ClassNamesError(f"cannot read class names from {path}: {error}", hint=_HINT) from None
     try:
@@ -43,6 +56,7 @@ def read_class_names(path: Path) -> tuple[str, ...]:
     except ValueError, RecursionError:
         content = None
     if isinstance(content, Mapping):
+        _check_count(path, len(content))
         content = [content.get(str(index)) for index in range(len(content))]
     if not isinstance(content, list):
         if path.suffix == ".json":
@@ -55,10 +69,14 @@ def read_class_names(path: Path) -> tuple[str, ...]:
                 hint="use the dataset prepared from it (--labels DATASET_FOLDER), or write such names as a JSON list; "
                 "classes with descriptions need the header name,description",
             )
+    _check_count(path, len(content))
     are_names = all(isinstance(name, str) and name.strip() for name in content)
     if len(content) < 2 or not are_names:
         raise ClassNamesError(f"{path} must list at least two class names, none of them empty", hint=_HINT)
-    if len(content) > MAX_CLASSES:
-        message = f"{path} lists {len(content):,} classes; the maximum is {MAX_CLASSES:,}"
-        raise ClassNamesError(message, hint="merge or remove the rarest classes")
     return check_name_lengths(make_unique(content))
+
+
+def _check_count(path: Path, count: int) -> None:
+    if count > MAX_CLASSES:
+        message = f"{path} lists {count:,} classes; the maximum is {MAX_CLASSES:,}"
+        raise ClassNamesError(message, hint="merge or remove the rarest classes")

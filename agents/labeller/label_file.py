@@ -17,6 +17,8 @@ from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
 
+MAX_DIFFERENT = 50_000
+"""Most different raw labels in a file. Each may have to be compared with every class."""
 LABEL_FILES = Output("label file", signature=r'\{\s*"matched":')
 
 
@@ -72,11 +74,20 @@ def _content(file: LabelFile) -> bytes:
 
 
 def read_raw_labels(path: Path) -> dict[str, str | None]:
-    """Return the raw labels by image id from a JSON file. Raise LabelsFileError if it has another format."""
+    """Return the raw labels by image id from a JSON file.
+
+    Raises LabelsFileError if it has another format, or more than ``MAX_DIFFERENT`` different ones.
+    """
     try:
-        return TypeAdapter(dict[str, str | None]).validate_json(_read(path))
+        raw_labels = TypeAdapter(dict[str, str | None]).validate_json(_read(path))
     except ValidationError as error:
         raise LabelsFileError(f"{path} does not map image ids to texts: {describe_error(error)}") from None
+    if (count := len(set(raw_labels.values()))) > MAX_DIFFERENT:
+        raise LabelsFileError(
+            f"{path} has {count:,} different answers; the maximum is {MAX_DIFFERENT:,}",
+            hint="give each image the name of a class as its answer, or divide the file",
+        )
+    return raw_labels
 
 
 def _read(path: Path) -> str:

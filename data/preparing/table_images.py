@@ -41,6 +41,8 @@ _MAX_TABLES = 10
 """Most tables of a folder that are read to find the labels of images. The search is a guess, and has to be quick."""
 _TABLE_BYTES = 1 << 24
 """Maximum size of such a table."""
+_COUNTED_MISSING = 10_000
+"""So many missing files of a table are counted in any case."""
 _SUBMISSION = "submission"
 """Names a competition's form for predictions, such as Kaggle's sample_submission.csv. Its labels are placeholders."""
 
@@ -91,6 +93,7 @@ def named_images(
     rows_by_file: defaultdict[str, list[int]] = defaultdict(list)
     unusable: list[ImageSource] = []
     missing: list[str] = []
+    at_least = ""
     for row, cell in enumerate(table.texts(files, "--column")):
         if cell is None or not cell.strip():
             unusable.append(_unusable(table.row(row), "the row names no file"))
@@ -98,9 +101,13 @@ def named_images(
             rows_by_file[path].append(row)
         else:
             missing.append(cell.strip())
+            if len(missing) > _COUNTED_MISSING and len(missing) > finder.file_count + len(rows_by_file):
+                # The other rows cannot change the outcome, and each takes a look at the disk.
+                at_least = "at least "
+                break
     if len(missing) > len(rows_by_file):
         raise TableError(
-            f"{table.source} names images in the column {files}, but {len(missing)} of them are neither in "
+            f"{table.source} names images in the column {files}, but {at_least}{len(missing)} of them are neither in "
             f"{folder.absolute()} nor below it, such as {short(printable(missing[0]))}",
             hint="put the table into the folder that contains the images",
         )
@@ -207,6 +214,11 @@ class _Finder:
         if len(paths) > 1:
             raise self._question(name, paths)
         return paths[0] if paths else None
+
+    @cached_property
+    def file_count(self) -> int:
+        """The number of listed files."""
+        return sum(map(len, self._names.values()))
 
     @cached_property
     def _names(self) -> dict[str, list[str]]:

@@ -12,8 +12,11 @@ from pydantic import BaseModel, ConfigDict
 
 from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.labels import RawLabel
-from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched
+from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched, Rejected
 from fedbus.data.class_names import ClassNames, as_given
+
+MOST_SUGGESTED = 1_000
+"""So many different rejected raw labels get candidates. Nobody reviews more one by one."""
 
 
 class SetAside(BaseModel):
@@ -85,7 +88,7 @@ class LabelFile(BaseModel):
             LabelsFileError: the file has no such image, or the name does not match exactly one class. A name that is
                 only similar to that of a class does not match here.
         """
-        if id_ not in self.matched and id_ not in self.set_aside:
+        if not any(id_ in section for section in (self.matched, self.ambiguous, self.rejected)):
             raise LabelsFileError(f"the file has no image {id_!r}")
         verdict = LabelMatcher(self.classes).match(class_name)
         if not isinstance(verdict, Matched) or verdict.how == "fuzzy":
@@ -95,12 +98,13 @@ class LabelFile(BaseModel):
             hint = f"choose {' or '.join(same_name)}" if same_name else ""
             raise LabelsFileError(f"{class_name!r} is not one of the {len(self.classes)} classes", hint=hint)
         digest = self.images.get(id_)
-        for same in {id_, *(other for other, other_digest in self.images.items() if other_digest == digest)}:
+        equal = [id_, *(other for other, other_digest in self.images.items() if other_digest == digest)]
+        for same in equal:
             self.ambiguous.pop(same, None)
             self.rejected.pop(same, None)
             self.matched[same] = self.classes[verdict.index]
-            if self.settled is not None and same not in self.settled:
-                self.settled.append(same)
+        if self.settled is not None:
+            self.settled = list(dict.fromkeys([*self.settled, *equal]))
 
     def check_replaceable(self, ids: Collection[str], images: Mapping[str, str], classes: Collection[str]) -> None:
         """Check that a new file with these images and classes can replace this one without losing settled classes.
@@ -113,8 +117,8 @@ class LabelFile(BaseModel):
         Raises:
             LabelsFileError: a settled class would be lost.
         """
-        settled = self.settled or ()
-        lost = [id_ for id_ in settled if not self._fits(id_, ids, images, classes)]
+        kept = set(self._fitting(ids, images, classes))
+        lost = [id_ for id_ in self.settled or () if id_ not in kept]
         if lost:
             raise LabelsFileError(
                 f"labels chosen by hand would be lost, {len(lost)} in all, such as that of {lost[0]!r}: the new file "
@@ -125,8 +129,7 @@ class LabelFile(BaseModel):
     def keep_settled(self, earlier: LabelFile) -> int:
         """Take over the settled classes of an earlier file, and return the number of images that have one now."""
         ids = dict.fromkeys([*self.matched, *self.set_aside])
-        settled = earlier.settled or ()
-        kept = [id_ for id_ in settled if earlier._fits(id_, ids, self.images, self.classes)]
+        kept = earlier._fitting(ids, self.images, self.classes)
         # Images with the same pixels get the same class, and the new file may have more of them.
         by_digest = {self.images.get(id_, id_): earlier.matched[id_] for id_ in kept}
         self.settled = [id_ for id_ in ids if self.images.get(id_, id_) in by_digest]
@@ -136,12 +139,18 @@ class LabelFile(BaseModel):
             self.matched[id_] = by_digest[self.images.get(id_, id_)]
         return len(self.settled)
 
-    def _fits(self, id_: str, ids: Collection[str], images: Mapping[str, str], classes: Collection[str]) -> bool:
-        """Return whether this file's class for an image is valid in a file about these images and classes."""
-        digest = self.images.get(id_)
-        # An id stands for the same image unless both files know its digest and the two differ.
-        is_same = digest is None or images.get(id_, digest) == digest
-        return is_same and id_ in ids and self.matched.get(id_) in classes
+    def _fitting(self, ids: Collection[str], images: Mapping[str, str], classes: Collection[str]) -> list[str]:
+        """Return the settled images whose class is valid in a file about these images and classes."""
+        known_ids = set(ids)
+        known_classes = set(classes)
+
+        def fits(id_: str) -> bool:
+            digest = self.images.get(id_)
+            # An id stands for the same image unless both files know its digest and the two differ.
+            is_same = digest is None or images.get(id_, digest) == digest
+            return is_same and id_ in known_ids and self.matched.get(id_) in known_classes
+
+        return list(filter(fits, self.settled or ()))
 
 
 def raw_labels_of(ids: Sequence[str], raw_labels: Mapping[str, str | None]) -> dict[str, str | None]:
@@ -165,14 +174,21 @@ def match_raw_labels(raw_labels: Mapping[str, str | None], classes: Sequence[str
     A raw label with another spelling matches if its similarity, from 0 to 100, is at least ``threshold``.
     """
     matcher = LabelMatcher(classes, threshold=threshold)
+    verdicts = {}
+    rejections = 0
+    for raw_label in dict.fromkeys(raw_labels.values()):
+        verdicts[raw_label] = matcher.match(raw_label, suggests=rejections < MOST_SUGGESTED)
+        rejections += isinstance(verdicts[raw_label], Rejected)
     file = LabelFile(matched={}, ambiguous={}, rejected={}, classes=tuple(classes), settled=[])
+    set_aside: dict[str | None, SetAside] = {}
     for id_, raw_label in raw_labels.items():
-        verdict = matcher.match(raw_label)
+        verdict = verdicts[raw_label]
         if isinstance(verdict, Matched):
             file.matched[id_] = classes[verdict.index]
-        else:
+            continue
+        if raw_label not in set_aside:
             candidates = [classes[index] for index in verdict.candidates]
-            unmatched = SetAside(answer=raw_label, reason=verdict.reason, candidates=candidates)
-            section = file.ambiguous if isinstance(verdict, Ambiguous) else file.rejected
-            section[id_] = unmatched
+            set_aside[raw_label] = SetAside(answer=raw_label, reason=verdict.reason, candidates=candidates)
+        section = file.ambiguous if isinstance(verdict, Ambiguous) else file.rejected
+        section[id_] = set_aside[raw_label]
     return file

@@ -36,6 +36,8 @@ from fedbus.data.class_names import as_given, make_unique
 
 DEFAULT_THRESHOLD = 88.0
 """Minimum similarity of a spelling, 0 to 100. It allows one wrong letter, or two swapped ones, in nine letters."""
+MAX_RAW_LABEL = 2_000
+"""Characters beyond which a raw label is prose, and is compared with no class."""
 _CANDIDATE_SCORE = 60.0
 """Minimum similarity of a class that is offered as a candidate, 0 to 100."""
 _MAX_CANDIDATES = 5
@@ -45,6 +47,7 @@ _LEAD_IN = re.compile(
     r"^(?:(?:i think |i believe |probably |maybe )?(?:this|it|that|(?:the|this) (?:image|picture|photo|object))"
     r"(?: is| s| shows| depicts| contains| looks like)|answer|label|class|category)\b"
 )
+_WORD = re.compile(r"[^\W_]+")
 _ARTICLES = re.compile(r"^(?:(?:a|an|the|some)\s+)+")
 _NEGATION = re.compile(
     r"\b(?:not|no|neither|nor|cannot|can t|isn t|doesn t|don t|unable|none|unknown|unsure|unclear)\b"
@@ -110,9 +113,14 @@ class LabelMatcher:
         for key, indices in self._by_spelling.items():
             self._by_sorted_words[_sorted_words(key)] |= indices
 
-    def match(self, raw_label: str | None) -> MatchResult:
-        """Return the class that ``raw_label`` matches, the classes that it may mean, or why it matches none."""
+    def match(self, raw_label: str | None, *, suggests: bool = True) -> MatchResult:
+        """Return the class that ``raw_label`` matches, the classes that it may mean, or why it matches none.
+
+        Without ``suggests``, a rejection has no candidates, which take most of the time.
+        """
         text = (raw_label or "").strip()
+        if len(text) > MAX_RAW_LABEL:
+            return Rejected("not_a_class")
         for verbatim in (text, text.strip(" .")):
             if verbatim in self._by_name:
                 return _one_of(self._by_name[verbatim], "exact")
@@ -120,11 +128,12 @@ class LabelMatcher:
         if same_name := self._named(key):
             return _one_of(same_name, "synonym")
         if key in _WORDS_FOR_UNKNOWN or _NEGATION.search(key):
-            return Rejected("unknown", self._candidates(key))
+            return Rejected("unknown", self._candidates(key) if suggests else ())
         if named := self._named_parts(text):
             return _one_of(named, "synonym")
-        similar = self._similar(key)
-        return _one_of(similar, "fuzzy") if similar else Rejected("not_a_class", self._candidates(key))
+        if similar := self._similar(key):
+            return _one_of(similar, "fuzzy")
+        return Rejected("not_a_class", self._candidates(key) if suggests else ())
 
     def _named(self, key: str) -> set[int]:
         """Return the classes with this synonym, or else those with its singular or plural."""
@@ -198,9 +207,9 @@ def match_classes(names: Sequence[str], classes: Sequence[str]) -> dict[int, int
 def normalise(text: str) -> str:
     """Return ``text`` in lower case, without a lead-in ("This is"), leading articles, accents and punctuation."""
     plain = unicodedata.normalize("NFKD", text.casefold())
-    without_accents = [character for character in plain if not unicodedata.combining(character)]
-    plain = "".join([character if character.isalnum() else " " for character in without_accents])
-    plain = _LEAD_IN.sub("", " ".join(plain.split())).strip()
+    if not plain.isascii():
+        plain = "".join([character for character in plain if not unicodedata.combining(character)])
+    plain = _LEAD_IN.sub("", " ".join(_WORD.findall(plain))).strip()
     return _ARTICLES.sub("", plain)
 
 

@@ -13,12 +13,14 @@ import io
 import re
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.data.csv_text import csv_cell
 from fedbus.data.encodings import decode
 from fedbus.data.formats.dialects import Dialect, rows_in
+from fedbus.data.wording import number_of
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.photos import ID_DIGITS
 from fedbus.tools.review.store import NO_CORRECTION, Correction, Entry
@@ -29,6 +31,12 @@ SIMILAR = "similar"
 COLUMNS = ("file", "label", "probability", "given_by", "label_before", "id")
 ROW_ID = re.compile(rf"p([0-9a-f]{{{ID_DIGITS}}})-([0-9]{{1,12}})-([0-9a-f]{{8}})")
 """It begins with a letter, so that no spreadsheet takes it for a number."""
+MAX_FURTHER_ROWS = 100_000
+"""Most rows with text beyond those of the listed photos. A list whose SQLite file was lost has only such rows."""
+MAX_EMPTY_ROWS = 1 << 20
+"""A spreadsheet may save all the rows that it has."""
+FEWER_ROWS = "delete the rows that you have not edited"
+_FILLED_LINE = re.compile(r"\w.*")
 _SEPARATORS = ",;\t|"
 _AGAIN = "save it as CSV with its first row, or delete it: fedbus writes it again, with your earlier labels"
 
@@ -116,17 +124,27 @@ def separator_of_usual_columns(content: bytes) -> str | None:
     return next((separator for separator in ",;" if header.endswith(separator.join(COLUMNS).encode())), None)
 
 
-def read_sheet(path: Path, content: bytes) -> Sheet:
-    """Read a saved file. Raise LabelListError if the columns file and label are missing."""
+def read_sheet(path: Path, content: bytes, photos: int) -> Sheet:
+    """Read the saved file of a list with so many photos.
+
+    Raises LabelListError if the columns file and label are missing, or if it has far too many rows.
+    """
     try:
         text = decode(content).text
     except UnicodeError as error:
         raise LabelListError(f"{path} is not a text file", hint=_AGAIN) from error
     if not text.strip():
         return Sheet()
+    if text.count("\n") > photos + MAX_EMPTY_ROWS or _has_more_rows(text, photos + MAX_FURTHER_ROWS):
+        message = f"{path} has far more rows than the {number_of(photos, 'photos')} of its list"
+        raise LabelListError(message, hint=FEWER_ROWS)
     if outer := _unsplit_by(text):
         return _sheet(path, _split(path, text, outer))._replace(separator=";")
     return _sheet(path, text)
+
+
+def _has_more_rows(text: str, most: int) -> bool:
+    return any(islice(_FILLED_LINE.finditer(text), most, None))
 
 
 def _unsplit_by(text: str) -> Dialect | None:
@@ -147,8 +165,10 @@ def _unsplit_by(text: str) -> Dialect | None:
 
 def _split(path: Path, text: str, dialect: Dialect) -> str:
     """Return the rows that are in the first cells of a file, followed by what a person has typed beside them."""
-    lines = []
-    for _, cells in _numbered_rows(path, text, dialect):
+    lines: list[str] = []
+    for number, cells in _numbered_rows(path, text, dialect):
+        # Empty rows keep the numbers of the others.
+        lines += [""] * (number - 1 - len(lines))
         # A semicolon in a name has split its row before the id.
         end = next((place for place, cell in enumerate(cells, 1) if ROW_ID.search(cell)), 1)
         beside = io.StringIO()
@@ -163,9 +183,9 @@ def _sheet(path: Path, text: str) -> Sheet:
     rows = []
     has_other_rows = False
     for number, cells in _numbered_rows(path, text, dialect):
-        is_header = _as_names(cells)[: len(names)] == names
+        is_header = _as_names(cells[:1]) == names[:1] and _as_names(cells[: len(names)]) == names
         by_name = dict(zip(names, map(str.strip, cells), strict=False))
-        has_id = any(ROW_ID.search(cell.lower()) for cell in cells)
+        has_id = ROW_ID.search("\n".join(cells).lower()) is not None
         if has_id and not ROW_ID.fullmatch(by_name.get("id", "").lower()):
             hint = f"put a label that contains {dialect.separator!r} in double quotes, and keep the other cells"
             raise LabelListError(f"{path}, row {number}: the cells do not match the header", hint=hint)
@@ -204,8 +224,12 @@ def _numbered_rows(path: Path, text: str, dialect: Dialect) -> Iterator[tuple[in
     number = 0
     try:
         for number, cells in enumerate(rows_in(text, dialect), 1):
+            joined = "".join(cells)
+            # A spreadsheet can save a million empty rows.
+            if not joined:
+                continue
             # A quote that is not closed would swallow the following rows, with their edits.
-            if any("\n" in cell and ROW_ID.search(cell) for cell in cells):
+            if "\n" in joined and any("\n" in cell and ROW_ID.search(cell) for cell in cells):
                 hint = 'delete the quote ("), or add one at the end of the cell'
                 raise LabelListError(f"{path}, row {number}: a quote is not closed", hint=hint)
             yield number, cells

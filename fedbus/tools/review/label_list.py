@@ -14,7 +14,7 @@ from fedbus.bus.process.files import kept_aside, write_atomically
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_short_text
 from fedbus.data.wording import Note
 from fedbus.tools.review.advice import adviser_of
-from fedbus.tools.review.csv_file import ROW_ID, file_content, read_sheet
+from fedbus.tools.review.csv_file import FEWER_ROWS, ROW_ID, file_content, read_sheet
 from fedbus.tools.review.edits import take_in
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.messages import Advice
@@ -72,7 +72,8 @@ class LabelList:
             content = self._content()
             if _digest(content) != store.written_digest():
                 classes = list(dict.fromkeys([*further_classes, *store.run().classes]))
-                take_in(self.path, read_sheet(self.path, content).rows, store, classes, note)
+                sheet = read_sheet(self.path, content, len(store.entries()))
+                take_in(self.path, sheet.rows, store, classes, note)
         return content
 
     def update_file(self, store: Store, note: Note, further_classes: Sequence[str] = ()) -> None:
@@ -113,7 +114,7 @@ class LabelList:
             return b""
         if self.path.stat().st_size > MAX_DESCRIPTION_BYTES:
             message = f"{self.path} has more than {MAX_DESCRIPTION_BYTES >> 20} MiB, the maximum for a label list"
-            raise LabelListError(message, hint="delete the rows that you have not edited")
+            raise LabelListError(message, hint=FEWER_ROWS)
         try:
             return self.path.read_bytes()
         except OSError as error:

@@ -41,7 +41,7 @@ def own_columns(path: Path, content: bytes, entries: Sequence[Entry], *, is_edit
     """Return the columns that a file has beside those of fedbus, in the order of these entries."""
     if not is_edited and (separator := separator_of_usual_columns(content)):
         return OwnColumns(separator=separator)
-    sheet = read_sheet(path, content)
+    sheet = read_sheet(path, content, len(entries))
     positions = _own_positions(sheet)
     cells_of_entries = [[""] * len(positions) for _ in entries]
     finder = _EntryFinder(entries)

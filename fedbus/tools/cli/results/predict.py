@@ -21,8 +21,9 @@ from fedbus.bus.process.outputs import Output
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.csv_text import csv_text
+from fedbus.data.file_access import SHOWN_PATH
 from fedbus.data.formats.table_files import TABLE_ENDINGS
-from fedbus.data.wording import first_of, number_of, quoted
+from fedbus.data.wording import first_of, number_of, quoted, short
 from fedbus.tools.analysis.model_export import INFERENCE, write_model
 from fedbus.tools.analysis.prediction import predictions
 from fedbus.tools.analysis.prediction.examples import NewExamples, PredictionError
@@ -144,7 +145,7 @@ def _write(session: ExportedSession, new: NewExamples, file: IO[bytes]) -> Count
             if not problem:
                 answers[cells[0] if len(cells) > 1 else ""] += 1
             elif has_files:
-                print_notice(f"skipped {name}: {problem}")
+                print_notice(f"skipped {short(name, SHOWN_PATH)}: {problem}")
             elif done - answers.total() <= MOST_NAMED_ROWS:
                 print_notice(f"{new.unit} {name} has no prediction: {problem}")
             # Every row stays, so that the predictions can be pasted beside the table.
