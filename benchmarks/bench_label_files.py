@@ -28,9 +28,12 @@ CLASSES = [f"{colour} thing {number}" for colour in ("red", "green") for number 
 PHOTOS = 20
 FEDBUS = (sys.executable, "-m", "fedbus")
 READ_LISTS = """
+from fedbus.bus.errors import FedbusError
 from fedbus.tools.review.known_photos import KnownPhotos
-KnownPhotos("shop", [], 0, print).read_lists(("apple", "pear", "leek"), print)
-print("read")
+try:
+    KnownPhotos("shop", [], 0, print).read_lists(("apple", "pear", "leek"), print)
+except FedbusError as error:
+    print(error.message)
 """
 """What a run with a labeller does with the lists in its folder."""
 UPLOAD = """
@@ -87,6 +90,7 @@ def cases() -> Iterator[tuple[str, Callable[[], tuple[str, ...]]]]:
 
     yield "answers and an earlier label file", matched_twice
     yield "answers: all different", lambda: answers(lambda number: f'"{number}.png":"red object {number}",')
+    yield "answers: most different", lambda: answers(lambda number: f'"{number:040}":"red kite {number % 49_999}",')
     yield "answers: one long text", lambda: answers(lambda number: f"word{number} ", '{"1.png":"', '"}')
     yield "label file: 100 corrections", reviewed
 

@@ -350,6 +350,16 @@ def load_dataset(directory: Path, *, verify: bool = True) -> Dataset:
     return dataset
 
 
+def has_intact_parts(directory: Path, manifest: DatasetManifest) -> bool:
+    """Return whether a folder has all files of a manifest, unchanged."""
+    try:
+        for part in manifest.parts:
+            _verify(directory / part.path, part.sha256)
+    except DatasetIntegrityError:
+        return False
+    return True
+
+
 def read_manifest(path: Path) -> DatasetManifest:
     """Read a manifest, or raise DatasetError if it is missing or malformed."""
     try:

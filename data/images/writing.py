@@ -6,6 +6,7 @@ manifest called the *journal* lists the images so far, so that an interrupted pr
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -28,6 +29,7 @@ from fedbus.data.dataset import (
     DatasetPart,
     ExampleEntry,
     SkippedEntry,
+    has_intact_parts,
     read_manifest,
     write_manifest,
     write_part,
@@ -44,6 +46,7 @@ FLUSH_BYTES = 16 * 1024 * 1024
 _JOURNAL_GROWTH = 1.05
 """Growth of the number of images after which the journal is written again. Writing it with every file would take most
 of the time for 100,000 images. A crash loses a twentieth of the images, or `FLUSH_BYTES` if these are more."""
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -75,8 +78,8 @@ def prepare(
 
     If the folder already has a complete or interrupted dataset in this format, only images with new names are added,
     and images that were skipped before are tried again. A changed file with the same name is not read again, but its
-    label and user are updated. If the dataset has another format, or an image without a source, all images are prepared
-    again. An earlier dataset stays as it is until the new one is complete.
+    label and user are updated. If the dataset is damaged, or has another format or an image without a source, all
+    images are prepared again. An earlier dataset stays as it is until the new one is complete.
 
     Images that cannot be read are listed as skipped. `progress` is called with the number of sources handled so far. It
     starts again at 1 if there are deep images, which are read twice to find their range.
@@ -89,6 +92,9 @@ def prepare(
     for manifest in earlier.values():
         _check_replaceable(directory, manifest, target, by_name)
     start = _manifest_to_continue(earlier, target, by_name)
+    if start is not None and not has_intact_parts(directory, start):
+        log.warning("%s was damaged, and is made again", directory)
+        start = None
     old_files = {part.path for manifest in earlier.values() for part in manifest.parts}
     writer = _DatasetWriter(directory, target, sources, progress, used_files=set(old_files))
     if start is not None:
@@ -137,7 +143,7 @@ def _no_images_error(files: int, skipped: Sequence[SkippedEntry]) -> Preparation
 def _read_earlier(directory: Path) -> dict[str, DatasetManifest]:
     """Return the manifests of an interrupted and of a complete dataset in the folder, by file name, if they exist."""
     paths = (directory / JOURNAL_NAME, directory / MANIFEST_NAME)
-    return {path.name: read_manifest(path) for path in paths if path.exists()}
+    return {path.name: read_manifest(path) for path in paths if path.exists() and path.stat().st_size}
 
 
 def _check_replaceable(

@@ -49,7 +49,9 @@ def read_users(recording: Path) -> list[float]:
     if not path.is_file():
         return []
     try:
-        with path.open(encoding="utf-8", newline="") as file:
-            return [float(row["after"]) for row in csv.DictReader(file)]
-    except (KeyError, TypeError, ValueError) as error:
+        text = path.read_text(encoding="utf-8")
+        if not text.endswith("\n"):
+            raise ValueError("it is cut off")
+        return [float(row["after"]) for row in csv.DictReader(text.splitlines(keepends=True))]
+    except (KeyError, TypeError, ValueError, csv.Error) as error:
         raise MalformedRecordingError(f"{path.name} is damaged: {error}", hint="simulate the run again") from None

@@ -17,8 +17,15 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.cache_checks import NOTED_BYTES, has_digest, written_once
 from fedbus.agents.runtime.feature_store import SharedFeatures
 from fedbus.agents.runtime.machine import cache_folder
+from fedbus.bus.errors import MalformedRecordingError
+from fedbus.data.dataset import load_dataset
+from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.images.writing import Target, prepare
+from fedbus.data.preparing.class_folders import folder_sources
+from fedbus.tools.experiments.user_scores import read_users, users_file
 from tests.support.builders import ref_of
 from tests.support.damage import DAMAGES, damage
+from tests.unit.data.test_named_images import images
 
 each_damage = pytest.mark.parametrize("kind", DAMAGES)
 
@@ -111,6 +118,26 @@ def test_a_folder_is_written_again(tmp_path: Path, kind: str, caplog: pytest.Log
     assert (written_once(folder, write) / "cats" / "1.jpg").read_bytes() == b"a photo"
     written_once(folder, lambda scratch: pytest.fail("written again"))
     assert_reported_once(caplog, folder)
+
+
+@each_damage
+def test_prepared_photos_are_prepared_again(tmp_path: Path, kind: str, caplog: pytest.LogCaptureFixture) -> None:
+    sources = folder_sources(images(tmp_path / "photos", "cat/1.png", "dog/2.png"))
+    target = Target(ImageFormat(size=8, channels=3), Resizing())
+    (part,) = prepare(sources, tmp_path / "users", target).parts
+    damage(tmp_path / "users" / part.path, kind)
+    prepare(sources, tmp_path / "users", target)
+    assert [again.sha256 for again in load_dataset(tmp_path / "users").manifest.parts] == [part.sha256]
+    assert [record.args for record in caplog.records] == [(tmp_path / "users",)]
+
+
+@pytest.mark.parametrize("kind", DAMAGES[:3])
+def test_damaged_scores_of_a_sweeps_users_are_noticed(tmp_path: Path, kind: str) -> None:
+    recording = tmp_path / "run.jsonl.gz"
+    users_file(recording).write_text("user,after\n0,0.123456789\n1,0.5\n")
+    damage(users_file(recording), kind)
+    with pytest.raises(MalformedRecordingError):
+        read_users(recording)
 
 
 def test_a_large_file_is_read_again_only_after_a_change_or_a_boot(

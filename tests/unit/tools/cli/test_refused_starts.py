@@ -10,12 +10,16 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError, PortTakenError, StoreLockedError
 from fedbus.bus.process.folder_locks import FolderBusyError, claimed
 from fedbus.bus.process.systems import locked_file
 from fedbus.tools.cli.main import app
 from fedbus.tools.sites.audit import SENT_LOG
+from fedbus.tools.starting.server_run import RunOnServer
 from tests.support.folders import content_of
+from tests.unit.data.pictures import picture, save
 from tests.unit.tools.cli.demo.test_demo_folder import interrupt
 
 
@@ -70,6 +74,24 @@ def test_a_second_site_is_refused_before_it_reads_its_data(busy_port: int) -> No
     with locked_file(Path(SENT_LOG)):
         command = f"site join http://127.0.0.1:{busy_port} --data table.csv --token fb_0123abcd_secret"
         assert "already running" in CliRunner().invoke(app, command).output
+
+
+def test_a_demo_that_fails_names_no_deleted_path_and_each_skipped_file_once(
+    busy_port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*arguments: object, **options: object) -> None:
+        raise FedbusError("refused")
+
+    monkeypatch.setattr(RunOnServer, "label", refuse)
+    classes = load_manifest(DEFAULT_ARTIFACTS, verify=False).model.classes
+    for number in range(100):
+        save(picture(number, (28, 28)).convert("L"), Path("photos", classes[number % 10], f"{number}.png"))
+    Path("photos", classes[0], "broken.png").write_text("no photo")
+    result = CliRunner().invoke(app, "demo --clients native:1 --data photos --out unfinished")
+    assert str(result.exception).startswith("refused"), result.output
+    assert result.output.count("broken.png") == 1
+    assert "unfinished" not in result.output
+    assert not Path("unfinished").exists()
 
 
 def test_a_helper_with_a_bad_address_makes_no_key(busy_port: int) -> None:
