@@ -21,7 +21,7 @@ def int8_graph(name: str, convert: Callable[[], onnx.ModelProto]) -> bytes:
         if has_digest(cached, digest.read_text(errors="replace")):
             return cached.read_bytes()
     earlier = cached.read_bytes() if cached.exists() else None
-    graph = convert().SerializeToString()
+    graph: bytes = convert().SerializeToString()
     # An equal file only lacked its digest, as those of earlier versions do.
     if earlier not in (None, graph):
         report_damage(cached)

@@ -16,7 +16,7 @@ from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched,
 from fedbus.data.class_names import ClassNames, as_given
 
 MOST_SUGGESTED = 1_000
-"""So many different rejected raw labels get candidates. Nobody reviews more one by one."""
+"""Most different rejected raw labels that get candidates. A person would not review more in a terminal."""
 
 
 class SetAside(BaseModel):
@@ -118,7 +118,8 @@ class LabelFile(BaseModel):
             LabelsFileError: a settled class would be lost.
         """
         kept = set(self._fitting(ids, images, classes))
-        lost = [id_ for id_ in self.settled or () if id_ not in kept]
+        settled = self.settled or ()
+        lost = [id_ for id_ in settled if id_ not in kept]
         if lost:
             raise LabelsFileError(
                 f"labels chosen by hand would be lost, {len(lost)} in all, such as that of {lost[0]!r}: the new file "

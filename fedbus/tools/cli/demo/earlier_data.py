@@ -12,7 +12,7 @@ from pathlib import Path
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.process.files import link_or_copy
-from fedbus.bus.process.outputs import RECEIPT
+from fedbus.bus.process.receipts import RECEIPT
 from fedbus.data.dataset import HELD_OUT, JOURNAL_NAME, MANIFEST_NAME, SCHEMA_NAME, USERS, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.tools.run_control.default_model import MODEL_FOLDER
