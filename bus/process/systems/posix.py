@@ -36,6 +36,7 @@ KILL_SIGNAL = signal.SIGKILL
 VENV_PYTHON = ".venv/bin/python"
 """The interpreter of a virtual environment, as an example for messages."""
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+_held_locks: set[int] = set()
 _AT_FDCWD = -100
 _EXCHANGE = 2
 """``RENAME_EXCHANGE`` of Linux, and ``RENAME_SWAP`` of macOS."""
@@ -131,7 +132,6 @@ def locked_file(path: Path) -> Iterator[bool]:
 @contextmanager
 def lock_file(path: Path) -> Iterator[bool]:
     """Do as ``locked_file`` does with a file that is only a lock. It is created for the block, and removed after it."""
-    holder = os.getpid()
     while True:
         with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o666), "wb") as file:
             if not try_lock(file.fileno()):
@@ -140,14 +140,26 @@ def lock_file(path: Path) -> Iterator[bool]:
             # The last holder may have removed the file since it was opened.
             if not _has_name(file.fileno(), path):
                 continue
+            _held_locks.add(file.fileno())
             try:
                 yield True
             finally:
-                # A forked process also ends the block, as soon as it frees its copy.
-                if os.getpid() == holder and _has_name(file.fileno(), path):
+                _held_locks.discard(file.fileno())
+                if _has_name(file.fileno(), path):
                     with suppress(OSError):
                         path.unlink()
             return
+
+
+def _drop_held_locks() -> None:
+    """Keep a forked worker, which can outlive its killed parent, from holding the locks of ``lock_file``."""
+    while _held_locks:
+        # The descriptor stays open, because the fork also ends the block as soon as it frees its copy.
+        with open(os.devnull, "wb") as nothing:
+            os.dup2(nothing.fileno(), _held_locks.pop(), inheritable=False)
+
+
+os.register_at_fork(after_in_child=_drop_held_locks)
 
 
 def _has_name(descriptor: int, path: Path) -> bool:

@@ -12,10 +12,11 @@ import pytest
 from fedbus.bus.process.folder_locks import FolderBusyError, claimed
 
 HOLDER = """
-import pathlib, sys
+import os, pathlib, sys
 from fedbus.bus.process.folder_locks import claimed
 with claimed(pathlib.Path(sys.argv[1])):
-    print(flush=True)
+    if os.fork() == 0:
+        print(flush=True)
     sys.stdin.read()
 """
 
@@ -45,12 +46,14 @@ def test_a_claim_holds_once_its_folder_exists_and_under_every_name(tmp_path: Pat
 
 
 @pytest.mark.parametrize("name", ["", "missing"])
-def test_a_claim_ends_with_its_process(tmp_path: Path, name: str) -> None:
+def test_a_claim_ends_with_its_process_although_a_fork_lives_on(tmp_path: Path, name: str) -> None:
     out = tmp_path / name
     with subprocess.Popen([sys.executable, "-c", HOLDER, out], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout.readline()
         assert_refused(out)
         holder.kill()
-    with claimed(out):
-        pass
+        holder.wait()
+        # Its fork still waits for input.
+        with claimed(out):
+            pass
     assert os.listdir(tmp_path) == []

@@ -57,7 +57,10 @@ CASES = {
     "sample": Case("data sample text -o {out}", is_claiming=True),
     "export": Case(COMMANDS["export"], ("{users}", "{held_out}"), is_claiming=True),
     "artifacts": Case(
-        "artifacts build --model mlp --train full --data {inputs}/rows -o {out}", OTHER_SEED, is_claiming=True
+        "artifacts build --model {inputs}/net.py:model --train full -o {out}",
+        (":model", ":other"),
+        is_claiming=True,
+        is_exact=False,
     ),
     "site": Case(COMMANDS["site"], ("--users 2", "--users 3"), is_claiming=True),
     "logins": Case(COMMANDS["logins"] + " --force", is_claiming=True, is_exact=False),
@@ -72,7 +75,7 @@ CASES = {
     "plot": Case(COMMANDS["plot"], OTHER_RUN),
     "replay": Case("replay {inputs}/other/recording.jsonl.gz --strategy median -o {out}/models.csv"),
     "compare": Case(f"compare fedavg median --seeds 1 {SMALL} -o {{out}}", is_exact=False, is_whole=False),
-    "sweep": Case("sweep {inputs}/sweep.toml --workers 1 -o {out}", is_exact=False, is_whole=False),
+    "sweep": Case("sweep {inputs}/sweep.toml --workers 1 -o {out}", is_claiming=True, is_exact=False, is_whole=False),
     "folds": Case(
         "cross-validate --data {inputs}/persons --folds 2 --rounds 1 --workers 1 -o {out}",
         is_exact=False,
@@ -88,6 +91,14 @@ sources.held_out = "{held_out}"
 [[runs]]
 name = "FedAvg"
 """
+NETWORKS = """
+import fedbus, torch
+def model(values=4):
+    torch.manual_seed(0)
+    return fedbus.Model(torch.nn.Linear(values, 2), fedbus.Vectors(values), classes=["a", "b"])
+def other():
+    return model(5)
+"""
 NOTES = "notes.txt"
 
 
@@ -101,10 +112,10 @@ def sources(inputs: Path) -> Path:
     with_persons = (f"p{number % 4},{row}" for number, row in enumerate(rows))
     (inputs / "persons.csv").write_text("\n".join([f"person,{header}", *with_persons]))
     (inputs / "sweep.toml").write_text(SWEEP.format(held_out=few_held_out()))
+    (inputs / "net.py").write_text(NETWORKS)
     for command in (
         "data prepare {inputs}/persons.csv --user person -o {out}/persons",
         f"simulate {SMALL} --rounds 2 --seed 5 --include all -o {{out}}/other",
-        "data prepare {inputs}/table.csv -o {out}/rows",
         "data export {held_out} -o {out}/json",
     ):
         run(command, inputs, inputs)
