@@ -345,7 +345,8 @@ def safe_path(path: str) -> PurePosixPath:
     """
     parts = path.split("/")
     if len(parts) > MAX_DEPTH:
-        raise UploadError(f"{_short(path)} is {MAX_DEPTH} or more folders deep", hint="move it up")
+        message = f"a file cannot be stored under the name {_short(path)}, which is {MAX_DEPTH} or more folders deep"
+        raise UploadError(message, hint="move it up")
     is_long = any(len(part.encode("utf-8", "surrogatepass")) > MAX_PART for part in parts)
     if is_long or "\0" in path or any(part in ("", ".", "..") for part in parts):
         raise UploadError(f"a file cannot be stored under the name {_short(path)}", hint="rename it")

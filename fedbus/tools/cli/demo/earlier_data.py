@@ -36,7 +36,7 @@ class EarlierData:
         for name in _FOLDERS:
             (self._copy / name).mkdir(parents=True, exist_ok=True)
             for file in _prepared_files(self._data / name):
-                _duplicate(file, self._copy / name / file.name)
+                link_or_copy(file, self._copy / name / file.name)
         (self._copy / _WHOLE).touch()
 
     def restore(self) -> None:
@@ -59,18 +59,10 @@ def _restore(copy: Path, folder: Path) -> None:
     for file in _prepared_files(copy):
         folder.mkdir(parents=True, exist_ok=True)
         (folder / file.name).unlink(missing_ok=True)
-        _duplicate(file, folder / file.name)
+        link_or_copy(file, folder / file.name)
     if present:
         with suppress(OSError):
             folder.rmdir()
-
-
-def _duplicate(file: Path, target: Path) -> None:
-    if file.name == RECEIPT:
-        # It is rewritten in place.
-        shutil.copyfile(file, target)
-    else:
-        link_or_copy(file, target)
 
 
 def _prepared_files(folder: Path) -> list[Path]:
