@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -9,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedbus.agents.core.client_protocol import rate_limits
-from fedbus.agents.core.client_protocol.access import AccessTable
-from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, ROLES, AccessRefusedError, Grant
+from fedbus.agents.core.client_protocol.access import UNGUESSABLE_LENGTH, AccessTable
+from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, OPERATOR, ROLES, AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.rate_limits import BURST_S, TokenBucket, WrongTokens
 from fedbus.agents.core.client_protocol.rights import Kind
 from fedbus.bus.schemas.tokens import COMMAND_NOTE, Role, TokenLimits, TokenRecord, digest_of, id_of, new_token
@@ -34,10 +35,12 @@ def test_the_token_of_a_command_does_not_lock_out_clients() -> None:
     token, record = new_token("admin", note=COMMAND_NOTE)
     known = table(record, open_without=True)
     revoked = record.model_copy(update={"revoked": NOW})
+    known.check("", "tasks", NOW).on_end.add((reasons := list[str]()).append)
     for records in ([record], [revoked]):
         known.update(records, NOW)
         assert known.check("", "tasks", NOW).name == OPEN
         assert known.check(token, "administration", NOW).name == OPEN
+    assert reasons == []
     known.update([revoked, new_token("train")[1]], NOW)
     assert refusal_code(known, "") == "token"
 
@@ -141,6 +144,73 @@ def test_the_first_token_closes_an_open_gateway_even_if_it_is_revoked() -> None:
     assert refusal_code(known, "") == "token"
 
 
+def test_each_fixed_token_has_its_own_grant_and_an_empty_one_has_none() -> None:
+    known = AccessTable("join", open_without=False, operators_token="operate", helpers_token="help")
+    grants = [known.check(token, "outline", NOW) for token in ("join", "operate", "help")]
+    assert [(grant.name, grant.role, grant.helper) for grant in grants] == [
+        (JOIN, "train", None),
+        (OPERATOR, "admin", None),
+        ("own", "help", "own"),
+    ]
+    assert refusal_code(known, "") == refusal_code(known, "other") == "token"
+    open_gateway = AccessTable("", open_without=True, helpers_token="help")
+    assert [open_gateway.check(token, "helper paths", NOW).helper for token in ("help", "")] == ["own", None]
+
+
+def test_only_a_guessable_join_token_is_refused_after_many_failures() -> None:
+    short, long = "x" * (UNGUESSABLE_LENGTH - 1), "x" * UNGUESSABLE_LENGTH
+    token, record = new_token("train")
+    with pytest.raises(AccessRefusedError):
+        table(join_token=short).check(short, "tasks", NOW, after_failures=True)
+    assert table(join_token=long).check(long, "tasks", NOW, after_failures=True).name == JOIN
+    assert table(record, join_token=short).check(token, "tasks", NOW, after_failures=True).name == record.id
+
+
+def test_a_learned_token_outlasts_an_older_list_but_not_its_revocation_or_removal() -> None:
+    token, record = new_token("train")
+    known = table(open_without=True)
+    reasons = list[str]()
+    known.check("", "tasks", NOW).on_end.add(reasons.append)
+    assert [known.is_unknown(text) for text in (token, "no token")] == [True, False]
+    known.learn(record, NOW)
+    assert len(reasons) == 1
+    known.update([], NOW)
+    grant = known.check(token, "tasks", NOW)
+    assert (grant.name, known.is_unknown(token)) == (record.id, False)
+
+    known.update([record.model_copy(update={"revoked": NOW})], NOW)
+    known.learn(record, NOW)
+    assert grant.end_reason
+    assert refusal_code(known, token) == "token"
+    known.update([new_token("watch")[1]], NOW)
+    assert refusal_code(known, token) == "token"
+
+
+def test_an_end_is_reported_once_and_only_to_open_connections() -> None:
+    token, record = new_token("train")
+    known, to_closed, to_open = table(record), list[str](), list[str]()
+    grant = known.check(token, "tasks", NOW)
+    with grant.notifying(to_closed.append):
+        pass
+    with grant.notifying(to_open.append):
+        known.update([], NOW)
+        known.expire(NOW)
+    assert (to_closed, to_open) == ([], [grant.end_reason])
+
+
+@pytest.mark.parametrize(("run", "admitted"), [(None, "aaab"), ("shop", "aabb")])
+def test_feeds_are_limited_and_one_address_gets_half_of_those_of_a_public_token(run: str | None, admitted: str) -> None:
+    grant = Grant("x", "watch", run=run)
+    for _ in range(2):
+        opened = ""
+        with ExitStack() as feeds:
+            for address in "aaabbc":
+                with suppress(AccessRefusedError):
+                    feeds.enter_context(grant.open_feed(4, address))
+                    opened += address
+        assert (opened, dict(grant.feeds)) == (admitted, {})
+
+
 def test_a_token_bucket_allows_a_burst_and_then_only_its_rate() -> None:
     bucket = TokenBucket(10.0)
     assert [bucket.delay(1, 0.0) for _ in range(int(10 * BURST_S))] == pytest.approx([0.0] * int(10 * BURST_S))
@@ -173,6 +243,10 @@ def test_an_address_is_blocked_for_a_minute_after_too_many_failures() -> None:
     assert failures.wait_s("a", 60.0) == 0.0
     failures.count("a", 60.0)
     assert failures.wait_s("a", 60.0) == 0.0
+    failures.count("a", 70.0)
+    assert failures.wait_s("a", 70.0) == 0.0
+    failures.count("a", 119.0)
+    assert failures.wait_s("a", 119.0) == 1.0
 
 
 def test_a_limited_number_of_addresses_is_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -187,4 +261,22 @@ def test_a_grant_without_a_limit_counts_its_clients() -> None:
     grant = Grant("x", "train")
     for _ in range(5):
         grant.enter()
-    assert grant.clients == 5
+    grant.leave()
+    assert grant.clients == 4
+
+
+def test_a_grant_names_its_holder_and_that_of_a_site_keeps_its_name_with_a_new_token() -> None:
+    made = [
+        new_token("site", site="bern"),
+        new_token("site", site="bern"),
+        new_token("research", researcher="ada"),
+        new_token("help", helper="north"),
+        new_token("train"),
+    ]
+    tokens, records = zip(*made, strict=True)
+    grants = [table(*records).check(token, "outline", NOW) for token in tokens]
+    ids = [record.id for record in records]
+    assert [grant.token for grant in grants] == ids
+    assert [grant.name for grant in grants] == ["site-bern", "site-bern", *ids[2:]]
+    for grant, holder in zip(grants, ("bern", "bern", "ada", "north", ids[-1]), strict=True):
+        assert holder in grant.person
