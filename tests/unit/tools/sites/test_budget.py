@@ -12,21 +12,24 @@ import pytest
 
 from benchmarks.fits.epsilon import costs_of
 from fedbus.agents.core.learning.integer_sums import UNIT
-from fedbus.agents.core.privacy.row_budget import epsilon_spent
+from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_spent
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.protection import ProtectionSpec
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.errors import FedbusError
 from fedbus.data.tables.data_frames import table_of_frame
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import ContinuousLabel, SchemaFile
 from fedbus.data.tables.single_cells import cells_of, numbers_of
 from fedbus.statistics.fits.noisy_schedule import ROUNDS, SHARES
-from fedbus.tools.sites.budget import RowBudget
+from fedbus.tools.sites.audit import write_note
+from fedbus.tools.sites.budget import Account, Ledger, RowBudget
 from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.opening import first_summary
 from fedbus.tools.sites.private.releases import Releases
 from fedbus.tools.sites.private.summary import pay_for_summary
+from tests.support.builders import config, run_started
 from tests.support.fits import by_statsmodels, cohort
 from tests.support.private_site import Asked, site_with
 from tests.unit.tools.sites.test_fits import SITES, command, events, fit, own_folder
@@ -199,3 +202,117 @@ def test_what_a_study_spends_comes_out_of_its_reservation():
     left = site.budget.available()
     study.sums(study.state(1))
     assert site.budget.available() == left > 0
+
+
+def test_each_account_claims_the_larger_of_its_payment_and_its_reservation():
+    budget, whole = RowBudget(Path(), 3), cost_of(3)
+
+    def pays(key: str, share: float) -> bool:
+        return budget.pay(key, Account(name="lung" if key == "b" else "heart", cost=share * whole))
+
+    assert budget.reserve("a", 0.5 * whole)
+    assert pays("a", 0.2)
+    assert budget.reserve("b", 0.1 * whole)
+    assert pays("b", 0.3)
+    assert [budget.available(key) / whole for key in ("a", "b", "c")] == pytest.approx([0.7, 0.5, 0.2])
+    assert not pays("c", 0.201)
+    assert not budget.reserve("c", 0.201 * whole)
+    assert budget.available() / whole == pytest.approx(0.2)
+    assert pays("c", 0.2)
+    budget.free("a")
+    for each in (budget, RowBudget(Path(), 3)):
+        assert each.available() / whole == pytest.approx(0.3)
+        assert each.ledger.share_of("heart") == pytest.approx(0.4)
+    assert RowBudget(Path(), 1).status().left == 0
+
+
+@pytest.mark.parametrize(
+    "later",
+    [Account(name="b"), Account(name="a", cost=0.2), Account(name="a", cost=0.1, answers={"x"})],
+    ids=["account", "cost", "answer"],
+)
+def test_a_ledger_may_be_ahead_of_its_copy_but_not_behind_it(later):
+    ledger, copy = Path(".budget/ledger.json"), Path(".studies/ledger-copy.json")
+    budget = RowBudget(Path(), 3)
+    budget.pay("a", Account(name="a", cost=0.1))
+    earlier = ledger.read_bytes()
+    budget.pay(later.name, later)
+    newest = copy.read_bytes()
+
+    copy.write_bytes(earlier)
+    assert Ledger.of_site(Path()) == budget.ledger
+    copy.write_bytes(newest)
+    ledger.write_bytes(earlier)
+    with pytest.raises(WrongUsageError):
+        Ledger.of_site(Path())
+
+
+@pytest.mark.parametrize("trace", [".budget/ledger.json", ".studies/ledger-copy.json", "audit trail"])
+def test_any_one_trace_of_a_budget_prevents_a_fresh_one(trace):
+    assert Ledger.of_site(Path()) is None
+    if trace == "audit trail":
+        write_note(Path(), "budget")
+    else:
+        Path(trace).parent.mkdir()
+        Path(trace).write_text("{")
+    with pytest.raises(WrongUsageError):
+        RowBudget(Path(), 3)
+
+
+def releases_of(budget: RowBudget, name: str = "heart", sharing: int = 1, **settings: object) -> Releases:
+    """Return the releases of a study with ε = 2."""
+    started = run_started(config().model_copy(update={"row_epsilon": 2, **settings}))
+    Path(name).mkdir(exist_ok=True)
+    return Releases(budget, SiteRun("lyon", started, None, None, Path(name), None), 2, sharing)
+
+
+def test_a_study_gets_no_more_than_its_own_epsilon_although_the_site_has_more():
+    budget, sums = RowBudget(Path(), 8), np.zeros(3)
+    study = releases_of(budget, sharing=3)
+    answers = [study.of_training(question, share, "v1", sums) for question, share in (("a", 0.25), ("b", 0.75))]
+    assert not np.array_equal(*answers)
+    with pytest.raises(SiteProblemError) as refusal:
+        study.of_training("c", 0.001, "v1", sums)
+    assert refusal.value.problem == "many_steps"
+    assert study.of_held_out("scores", "v1", sums) is not None
+    (account,) = RowBudget(Path(), 8).ledger.accounts.values()
+    assert (account.cost, account.unshared) == pytest.approx((cost_of(2), 3 * cost_of(2)))
+
+
+def test_scores_have_the_whole_noise_cost_the_whole_study_and_end_it():
+    budget, sums = RowBudget(Path(), 8, random_bytes=np.random.default_rng(0).bytes), np.full(5_000, 7.0)
+    study = releases_of(budget, sharing=3)
+    assert study.of_held_out("scores", "v1", sums) is None
+    trained = study.of_training("a", 0.25, "v1", sums)
+    assert [study.has_trained_on(version) for version in ("v1", "v2")] == [True, False]
+    assert study.of_held_out("scores", "v2", sums) is None
+    scores = study.of_held_out("scores", "v1", sums)
+    for release, cost in ((trained / UNIT, 3 * 0.25 * cost_of(2)), (scores / UNIT, cost_of(2))):
+        assert (release.mean(), 1 / release.var()) == pytest.approx((7, cost), rel=0.06)
+    (account,) = budget.ledger.accounts.values()
+    assert account.cost == account.unshared == cost_of(2)
+
+    study = releases_of(RowBudget(Path(), 8), sharing=3)
+    np.testing.assert_array_equal(study.of_held_out("scores", "v1", sums + 1), scores)
+    np.testing.assert_array_equal(study.of_training("a", 0.25, "v1", sums + 1), trained)
+    assert study.of_held_out("other scores", "v1", sums) is None
+    with pytest.raises(SiteProblemError):
+        study.of_training("b", 0, "v1", sums)
+
+
+def test_a_study_that_has_trained_on_two_versions_gets_scores_on_neither():
+    study, sums = releases_of(RowBudget(Path(), 8)), np.zeros(3)
+    for version in ("v1", "v2"):
+        study.of_training(version, 0.25, version, sums)
+    assert study.of_held_out("scores", "v1", sums) is study.of_held_out("scores", "v2", sums) is None
+
+
+def test_a_stored_release_is_repeated_only_for_the_same_settings_and_only_if_it_is_paid():
+    budget, sums = RowBudget(Path(), 2), np.zeros(3)
+    shared = releases_of(budget, sharing=3, **SHARED).of_training("a", 0.25, "v1", sums)
+    assert not np.array_equal(releases_of(budget).of_training("a", 0.25, "v1", sums), shared)
+    for _ in range(2):
+        with pytest.raises(SiteProblemError) as refusal:
+            releases_of(budget, "second").of_training("a", 0.51, "v1", sums)
+        assert refusal.value.problem == "no_budget"
+    assert budget.ledger.cost == pytest.approx(cost_of(2) / 2)

@@ -10,6 +10,7 @@ import pytest
 import fedbus
 from fedbus.agents.core.client_protocol.absence import Attendance
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.rounds.helper_rules import statement_for
 from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
 from fedbus.agents.core.schemas.events import TaskAssigned, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.protection import ProtectionSpec
@@ -24,9 +25,10 @@ from fedbus.tools.sites.connection import SiteGateway, SiteSocket
 from fedbus.tools.sites.consent import Consent, PausedError
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.opening import check_noise, open_learner
-from fedbus.tools.sites.study_book import StudyBook
+from fedbus.tools.sites.study_book import SUMMARY, Request, StudyBook
 from fedbus.tools.sites.study_request import SiteTerms, run_request
-from tests.support.builders import ANY_REF
+from tests.support.builders import ANY_REF, BASE_REF, config, run_started
+from tests.unit.agents.core.privacy.protected_run import HELPERS, protected_config
 from tests.unit.tools.sites.test_site_data import SCHEMA, agree, code_run, own_folder, patients, site
 
 __all__ = ["own_folder"]
@@ -214,3 +216,84 @@ def test_a_request_says_what_depends_on_the_kind_of_run(run: SiteRun) -> None:
     starts = (of_network, fit.recording.view.started)
     screens = [run_request(TERMS, replace(run, started=started), "first").lines for started in starts]
     assert ["which of the model's classes it trains on" in " ".join(lines) for lines in screens] == [True, False]
+
+
+def entered(digest: str = "first", name: str = "heart") -> Request:
+    return BOOK.enter(Request(name=name, by="ada", digest=digest, lines=[]))
+
+
+def approved(digest: str = "first") -> Consent:
+    BOOK.decide(request := entered(digest), approves=True)
+    return Consent(BOOK, request)
+
+
+@pytest.mark.parametrize(
+    ("asks", "approves", "verdicts"),
+    [
+        # The verdicts are for the same content, for other content, for another summary, and after a renewal.
+        (True, None, "undecided undecided undecided undecided"),
+        (True, True, "approved undecided undecided undecided"),
+        (True, False, "declined undecided declined undecided"),
+        (False, None, "unasked unasked unasked undecided"),
+        (False, True, "approved unasked unasked undecided"),
+        (False, False, "declined undecided declined undecided"),
+    ],
+)
+def test_a_decision_covers_one_content_and_a_refusal_outlasts_it(asks: bool, approves: bool | None, verdicts: str):
+    BOOK.set_asking(not asks)
+    BOOK.set_asking(asks)
+    for name in ("heart", SUMMARY) if approves is not None else ():
+        BOOK.decide(entered(name=name), approves=approves, with_small_cells=approves)
+    requests = [entered(), entered("second"), entered("second", SUMMARY)]
+    BOOK.ask_again(entered())
+    requests.append(entered())
+    assert [BOOK.verdict(request) for request in requests] == verdicts.split()
+    assert [BOOK.approves_small_cells(request) for request in requests] == [bool(approves), False, False, False]
+
+
+@pytest.mark.parametrize(
+    ("weaker", "departure"),
+    [
+        ({"helper": "south"}, "helpers"),
+        ({"min_users": 2}, "min_users"),
+        ({"noise": 1.499}, "noise"),
+        ({"max_participations": 3}, "noise"),
+    ],
+)
+def test_helpers_may_promise_more_than_the_approved_run_but_not_less(weaker: dict, departure: str) -> None:
+    started = run_started(protected_config(rounds=5, noise=1.5, max_participations=2))
+    spec = round_spec(started, 1, ANY_REF, learning_rate_of(started.config, 1))
+
+    def admit_with(changes: dict) -> None:
+        helpers = [statement_for(started, name, "k" * 43).model_copy(update=changes) for name in HELPERS]
+        approved().admit_task(started, TASK, spec, helpers)
+
+    admit_with({})
+    admit_with({"min_users": 4, "noise": 2, "max_participations": 1})
+    with pytest.raises(SiteProblemError, match=f": {departure}\n"):
+        admit_with(weaker)
+
+
+def test_tasks_and_models_are_counted_apart_and_anew_for_each_approval() -> None:
+    started = run_started(config(rounds=2))
+
+    def train(consent: Consent, number: int, **changes: object) -> None:
+        spec = round_spec(started, number, ANY_REF, learning_rate_of(started.config, number))
+        consent.admit_task(started, TASK.model_copy(update={"round": number, **changes}), spec, ())
+
+    for digest, seed in (("first", 1), ("second", 2)):
+        consent = approved(digest)
+        for number in (0, 1, 2, 2, 1):
+            consent.admit_model(started, number, ANY_REF)
+            train(consent, max(number, 1), seed=seed)
+        with pytest.raises(SiteProblemError):
+            consent.admit_model(started, 3, ANY_REF)
+        with pytest.raises(SiteProblemError, match="state"):
+            train(consent, 1, state=ANY_REF)
+    with pytest.raises(PausedError):
+        train(consent, 1, seed=2, spec=BASE_REF)
+    # The approval has ended, also for what it had covered.
+    with pytest.raises(PausedError):
+        consent.admit_model(started, 0, ANY_REF)
+    assert [consent.why_waiting(has_usable_data=usable) for usable in (False, True)] == ["undecided"] * 2
+    assert [approved().why_waiting(has_usable_data=usable) for usable in (False, True)] == ["held_back", None]
