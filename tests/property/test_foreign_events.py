@@ -20,10 +20,17 @@ from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ImagesLabelled,
     ModelEvaluated,
+    ModelPublished,
+    RoundClosed,
     RoundExtended,
     RoundFailed,
+    RoundPlanned,
+    RoundStarted,
     RunDeleted,
+    RunFinished,
+    RunStarted,
     SiteWithdrawn,
+    TaskAssigned,
     TaskDropped,
     UpdateRejected,
     UserJoined,
@@ -33,12 +40,13 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import stored_events
 from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording, record
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.cli.main import app
 from tests.conftest import SMALL_RUN, examples
 from tests.replay.test_outputs import export_outputs, report_outputs, watch_outputs
-from tests.support.builders import START
+from tests.support.builders import START, Stream
 from tests.support.foreign_events import (
     ALL_TYPES,
     NOWHERE,
@@ -145,6 +153,66 @@ async def test_the_events_that_a_successful_run_lacks_are_checked_too() -> None:
     }
     for words, data in cases.items():
         assert words in str(await RunRules().why_impossible(just_started, data))
+
+
+async def test_a_reference_or_a_count_that_is_only_slightly_wrong_is_impossible() -> None:
+    """The wrong objects are in the store, and each count is one above the largest possible."""
+    run = await asyncio.to_thread(simulated_run)
+    valid = [stored.event.data for stored in run.events]
+
+    def first(kind: type[Payload]) -> Payload:
+        return next(data for data in valid if isinstance(data, kind))
+
+    base, trained = first(RunStarted).base_model, first(ModelPublished).model
+    own_shard, other_shard, _ = (data.shard for data in valid if isinstance(data, ImagesLabelled))
+    cases = [
+        (RunStarted, {"users": 2}, "users"),
+        (ImagesLabelled, {"shard": own_shard.model_copy(update={"media_type": "other/type"})}, None),
+        (ImagesLabelled, {"shard": other_shard}, "shard"),
+        (ImagesLabelled, {"weights": ((0, 1),)}, "weights"),
+        (RoundStarted, {"round": 2}, None),
+        (RoundStarted, {"round": 3}, "no round 3"),
+        (RoundStarted, {"base_model": trained}, None),
+        (RoundStarted, {"base_model": own_shard}, "base_model"),
+        (RoundPlanned, {"round": 2}, "no round.started"),
+        (RoundPlanned, {"users": 4}, "4 users"),
+        (RoundPlanned, {"users": 2, "carried": 1, "quorum": 3}, None),
+        (RoundPlanned, {"users": 2, "quorum": 3}, "quorum"),
+        (RoundPlanned, {"users": 0, "quorum": 1}, None),
+        (RoundPlanned, {"spec": first(RunStarted).dataset}, "spec"),
+        (RoundPlanned, {"server_state": NOWHERE}, "server_state"),
+        (TaskAssigned, {"spec": base}, "spec"),
+        (TaskAssigned, {"shard": None}, "shard"),
+        (RoundClosed, {"accepted": 1, "missing": 1, "rejected": 1}, None),
+        (RoundClosed, {"accepted": 1, "missing": 2, "rejected": 1}, "4 users"),
+        (ModelPublished, {"updates": 4}, "4 updates"),
+        (ModelPublished, {"parent": trained}, "parent"),
+        (ModelPublished, {"server_state": NOWHERE}, "server_state"),
+        (RunFinished, {"final_model": trained}, "final_model"),
+        (RunFinished, {"rounds": 1, "final_model": trained}, None),
+        (RunFinished, {"rounds": 0, "final_model": base}, None),
+    ]
+    rules = RunRules()
+    for kind, changes, words in cases:
+        before = bus_of(RecordingContent(run.run, "all", run.events[: valid.index(first(kind))], run.objects))
+        reason = await rules.why_impossible(before, first(kind).model_copy(update=changes))
+        assert reason is None if words is None else words in str(reason), (kind, changes, reason)
+    # The rules remember the run, but this history has no start.
+    assert await rules.why_impossible(bus_of(RecordingContent(run.run, "all", [], {})), first(ImagesLabelled))
+
+
+@pytest.mark.parametrize("erasure", [SiteWithdrawn, RunDeleted])
+async def test_an_event_stays_possible_when_its_objects_are_erased_later(erasure: type[Payload]) -> None:
+    run = await asyncio.to_thread(simulated_run)
+    stream = Stream([*run.events])
+    plan = next(stored.event.data for stored in run.events if isinstance(stored.event.data, RoundPlanned))
+
+    async def why_impossible() -> str | None:
+        return await RunRules().why_impossible(bus_of(RecordingContent(run.run, "all", stream.events, {})), plan)
+
+    assert await why_impossible()
+    stream.add(erasure(run=run.run, **({"user": "lyon"} if erasure is SiteWithdrawn else {})))
+    assert await why_impossible() is None
 
 
 @pytest.mark.parametrize("path", sorted(SMALL_RUN.parent.rglob("*.jsonl.gz")), ids=lambda path: path.name)
