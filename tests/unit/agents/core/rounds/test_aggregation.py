@@ -12,9 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fedbus.agents.core.learning.limits import clip_factor, median_limit, value_bound
-from fedbus.agents.core.rounds.aggregation import RoundAggregation
+from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
 from fedbus.agents.core.schemas.events import RoundClosed, RoundFailed
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
 from fedbus.agents.core.strategies.strategy import StrategyFailedError, attributed_to_strategy
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.errors import FedbusError
@@ -29,11 +29,13 @@ from tests.support.builders import (
     config,
     planned,
     publish,
+    ref_of,
     run_started,
     submitted,
 )
 from tests.support.faulty_strategy import FAULTS, NAME, Faulty
 from tests.unit.agents.core.vectors import VectorSum
+from tests.vectors.view_case import closed as closing
 
 HONEST = [np.float32([1, 0, 0, 0]), np.float32([0, 2, 0, 0]), np.float32([0, 0, 3, 0]), np.zeros(4, np.float32)]
 HUGE = np.full(PARAMETERS, 1e3, np.float32)
@@ -278,3 +280,59 @@ def test_a_full_disk_is_not_attributed_to_the_strategy() -> None:
         raise OSError(errno.ENOSPC, "full")
     with pytest.raises(StrategyFailedError), attributed_to_strategy("own", "step"):
         raise FileNotFoundError(errno.ENOENT, "its own file")
+
+
+@pytest.mark.parametrize("left_out", range(3))
+def test_a_round_without_one_update_has_the_clipped_mean_of_the_others_and_gets_it_back(left_out: int) -> None:
+    deltas = np.diag(np.float32([1, 2, 4, 8]))
+    # The last update has no weight, so it does not count towards the median either.
+    weights = np.array([3, 5, 7, 0])
+    given = Round(clipping(0.75), deltas, weights.tolist())
+    aggregation = given.read()
+    given.close(aggregation)
+
+    def check_model(users: list[int]) -> None:
+        given.add(aggregation)
+        norms = deltas.diagonal()[users]
+        clipped = deltas[users] * np.minimum(1, 0.75 * np.sort(norms)[len(norms) // 2] / norms)[:, None]
+        expected = np.average(clipped, axis=0, weights=weights[users])
+        np.testing.assert_allclose(np.frombuffer(given.bits(aggregation), "<f4"), expected, atol=1e-6)
+
+    check_model([0, 1, 2])
+    pending = aggregation.state.accepted()[f"u{left_out}"]
+    with aggregation.without(pending, given.objects[pending.update.update.sha256]):
+        check_model([user for user in range(3) if user != left_out])
+    check_model([0, 1, 2])
+
+
+def test_stale_updates_have_their_scaled_share_in_the_mean_and_in_the_earlier_models() -> None:
+    run = config(users=4, rounds=9).model_copy(
+        update={"asynchronous": AsynchronousSpec(buffer=4, staleness_exponent=1)}
+    )
+    aggregation = RoundAggregation(run_started(run).model_copy(update={"batch_norms": (1,)}), 5)
+    stream = Stream()
+    objects: dict[str, bytes] = {}
+    models = {2: ref_of(b"2" * 16), 4: ref_of(b"4" * 16), 5: BASE_REF}
+    for data in (planned(1, 4, round=5).model_copy(update={"carried": 3}), assigned("u0", round=5)):
+        aggregation.fold(stream.add(data))
+    for index, (number, examples) in enumerate([(5, 2), (4, 3), (4, 5), (2, 10)]):
+        delta = np.eye(4, dtype=np.float32)[index]
+        update = submitted(f"u{index}", delta, round=number, examples=examples, base=models[number], objects=objects)
+        aggregation.fold(stream.add(update))
+    updates = [(pending, objects[pending.update.update.sha256]) for pending in aggregation.wanted()]
+    assert aggregation.sum.add_all(updates) == {}
+    assert aggregation.earlier_models == pytest.approx({models[4]: 8 / 20 / 2, models[2]: 10 / 20 / 4})
+    made = aggregation.made(BASE.tobytes(), None, earlier=[BASE.tobytes()] * 2)
+    np.testing.assert_allclose(made.model, np.array([2, 3 / 2, 5 / 2, 10 / 4]) / 20)
+
+
+def test_a_round_gets_the_usual_norm_from_before_its_first_plan_and_a_dropped_one_stays_away() -> None:
+    run = RunAggregation(run_started(config(users=20, rounds=3).model_copy(update={"outlier_factor": 2})))
+    stream = Stream()
+    for number, usual_norm in ((1, 3.0), (2, 5.0)):
+        run.fold(stream.add(planned(20, 20, round=number)))
+        run.fold(stream.add(closing(1, round=number).model_copy(update={"usual_norm": usual_norm})))
+    run.drop(1)
+    for number in (1, 2, 3):
+        run.fold(stream.add(planned(20, 20, round=number)))
+    assert {number: each.state.outlier_rule.earlier for number, each in run.rounds.items()} == {2: 3, 3: 5}

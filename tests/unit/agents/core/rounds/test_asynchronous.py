@@ -7,8 +7,11 @@ from datetime import timedelta
 import numpy as np
 import pytest
 
+from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
+from fedbus.agents.core.rounds.busy_users import BusyUsers
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
+from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
 from fedbus.agents.core.rounds.update_scaling import staleness_factor
 from fedbus.agents.core.schemas.events import (
     ModelPublished,
@@ -16,12 +19,15 @@ from fedbus.agents.core.schemas.events import (
     RoundExtended,
     RoundFailed,
     RoundPlanned,
+    RoundStarted,
     TaskAssigned,
     UpdateRejected,
 )
-from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, QuorumSpec, RunConfig
+from fedbus.bus.schemas.payload import Payload
 from tests.support.asynchronous_run import Aggregator, Dispatcher, World
-from tests.support.builders import RUN, assigned, config, planned, submitted
+from tests.support.builders import RUN, START, Stream, assigned, config, planned, submitted
+from tests.vectors import view_case
 
 
 def new_world(users: int = 4, rounds: int = 3, **spec: float) -> World:
@@ -224,3 +230,113 @@ def test_settings_that_contradict_an_asynchronous_run_are_rejected(changes: dict
 
 def test_a_buffer_of_all_users_is_allowed() -> None:
     check_settings(RunConfig.model_validate(config(users=3).model_dump() | {"asynchronous": {"buffer": 3}}))
+
+
+class FifthRound:
+    """Round 5 with one new task and five of earlier rounds. It needs two updates, from round 3 or later."""
+
+    def __init__(self, *, is_last: bool = False) -> None:
+        self.stream = Stream()
+        self.state = AsynchronousRound(RUN, 5, QuorumSpec(), period_s=10, max_staleness=2, is_last=is_last)
+        self.fold(RoundStarted(run=RUN, round=5))
+        self.fold(planned(1, 2, round=5).model_copy(update={"carried": 5}), after_s=3)
+        self.fold(assigned("new", round=5))
+
+    def fold(self, data: Payload, *, after_s: float = 0) -> PendingUpdate | Rejection | None:
+        return self.state.fold(self.stream.add(data, after_s=after_s))
+
+    def reject(self, pending: PendingUpdate) -> None:
+        self.fold(Rejection(pending.sequence, pending.update, "nonfinite", "NaN").as_event())
+
+    def to_reject(self) -> list[tuple[str, str]]:
+        return [(rejection.update.user, rejection.code) for rejection in self.state.rejections.unpublished()]
+
+
+def test_a_user_has_one_update_in_a_round_and_the_oldest_surplus_replaces_a_rejected_one() -> None:
+    fifth = FifthRound()
+    invalid, *_ = [fifth.fold(submitted(user, round=3)) for user in ("invalid", "counted", "next", "surplus")]
+    fifth.fold(view_case.rejection("new", "lease-1", "size", round=5))
+    assert [*fifth.state.accepted()] == ["counted", "invalid"]
+    fifth.reject(invalid)
+    for user in ("invalid", "counted", "surplus"):
+        assert fifth.fold(submitted(user, round=4)).code == "duplicate"
+    assert {user: pending.update.round for user, pending in fifth.state.accepted().items()} == {"counted": 3, "next": 3}
+
+
+@pytest.mark.parametrize(("task_round", "counted"), [(2, []), (3, ["user"]), (4, ["user"]), (6, [])])
+def test_an_update_counts_up_to_the_largest_staleness_and_can_be_taken_back(
+    task_round: int, counted: list[str]
+) -> None:
+    fifth = FifthRound()
+    fifth.fold(submitted("user", round=task_round))
+    assert [*fifth.state.accepted()] == counted
+    for pending in fifth.state.accepted().values():
+        fifth.reject(pending)
+    assert not fifth.state.accepted()
+
+
+def test_the_rejection_of_an_expired_task_is_published_once_and_spares_the_new_task() -> None:
+    fifth = FifthRound()
+    fifth.fold(fifth.fold(submitted("new", round=2)).as_event())
+    fifth.fold(view_case.rejection("new", "lease-1", "refused", round=2))
+    fifth.fold(submitted("new", round=5))
+    assert ([*fifth.state.accepted()], fifth.to_reject()) == (["new"], [])
+
+
+@pytest.mark.parametrize(
+    ("is_last", "late"), [(False, []), (True, [("surplus", "stale"), ("late-and-old", "stale")])], ids=["inner", "last"]
+)
+def test_only_the_last_round_rejects_the_updates_after_its_close(is_last: bool, late: list[tuple[str, str]]) -> None:
+    fifth = FifthRound(is_last=is_last)
+    for user, number in (("old", 2), ("a", 3), ("b", 4), ("surplus", 4), ("late-and-old", 2), ("a", 3)):
+        fifth.fold(submitted(user, round=number))
+    fifth.fold(fifth.state.decide(START))
+    assert fifth.to_reject() == [("old", "stale"), *late, ("a", "duplicate")]
+    assert fifth.fold(submitted("after-the-close", round=4)).code == "stale"
+    assert [*fifth.state.accepted()] == ["a", "b"]
+
+
+def test_the_period_counts_from_the_first_plan_and_ends_by_the_clock_of_the_broker_too() -> None:
+    fifth = FifthRound()
+    fifth.fold(planned(1, 2, round=5), after_s=4)
+    fifth.fold(view_case.closed(1, round=4))
+    assert fifth.state.next_decision_at() == START + timedelta(seconds=60)
+    update = fifth.fold(submitted("user", round=4))
+    assert fifth.state.next_decision_at() == START + timedelta(seconds=13)
+    assert fifth.state.decide(START) is None
+    fifth.fold(submitted("stranger", round=5), after_s=6)
+    closed = fifth.state.decide(START)
+    assert (closed.reason, closed.accepted, closed.missing, closed.through) == ("period", 1, 5, update.sequence)
+
+
+@pytest.mark.parametrize(("updates", "decision"), [(0, RoundFailed), (1, RoundClosed)])
+def test_a_round_ends_as_soon_as_no_task_is_left(updates: int, decision: type) -> None:
+    fifth = FifthRound()
+    for index in range(6):
+        assert fifth.state.decide(START) is None
+        user = f"u{index}"
+        fifth.fold(submitted(user, round=4) if index < updates else view_case.rejection(user, "l", "refused", round=4))
+    assert isinstance(fifth.state.decide(START), decision)
+
+
+def test_a_user_is_busy_until_a_closed_round_has_ended_the_task_or_it_expires() -> None:
+    stream = Stream()
+    busy = BusyUsers(max_staleness=2)
+
+    def add(*events: Payload) -> int:
+        for data in events:
+            stream.add(data)
+        # Every event so far comes again, and the newest one first.
+        for stored in [*stream.events, *reversed(stream.events)]:
+            busy.fold(stored)
+        return len(stream.events)
+
+    add(*(assigned(user, round=3) for user in ("done", "refused", "retrying", "late", "silent", "reassigned")))
+    add(view_case.rejection("refused", "l", "refused", round=3), view_case.rejection("retrying", "l", "size", round=3))
+    through = add(submitted("reassigned", round=1), submitted("done", round=3))
+    add(submitted("late", round=3), view_case.closed(through, round=3))
+    through = add(assigned("done", round=4))
+    assert busy.at(4) == {"retrying", "late", "silent", "reassigned"}
+    add(view_case.closed(through, round=4))
+    assert busy.at(5) == {"retrying", "silent", "reassigned", "done"}
+    assert busy.at(6) == {"done"}

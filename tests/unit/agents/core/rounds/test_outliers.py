@@ -15,9 +15,11 @@ from hypothesis import strategies as st
 
 import fedbus
 from fedbus.agents.core.learning.class_sums import ImpossibleSumsError
-from fedbus.agents.core.learning.limits import outliers_among
+from fedbus.agents.core.learning.limits import OUTLIER_NORM, outliers_among
 from fedbus.agents.core.rounds.defences import default_outlier_factor
 from fedbus.agents.core.rounds.outliers import OutlierRule, SureNorms, UpdateSize
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import (
     MAX_OUTLIERS,
@@ -27,6 +29,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UserJoined,
 )
+from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.core.strategies.strategy import Vector
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
@@ -317,3 +320,44 @@ def train_with_factor(factor: float, parameters: Vector, task: UserTask) -> Vect
 def test_a_simulation_has_the_model_of_the_others(factor: float, settings: dict[str, Any]) -> None:
     hostile = simulate_twenty(train=partial(train_with_factor, factor), rounds=2, **settings)
     assert models_of(hostile) == models_of(simulate_twenty(train=partial(train_with_factor, 1), rounds=2))
+
+
+@pytest.mark.parametrize(
+    ("norms", "earlier"),
+    [([9, 9, 9, 9, 0], 3), ([1, 1, 1, 2.468, 9], 4.9), ([1] * 5, 3), ([1] * 289 + [2] + [9] * 10, 4)],
+    ids=["too few", "two digits of the second largest", "never lower", "at most ten hostile ones"],
+)
+def test_the_next_round_gets_the_largest_usual_norm_so_far(norms: Sequence[float], earlier: float) -> None:
+    assert replace(RULE, earlier=3).earlier_after(sizes(*norms).values(), rate=0.5) == earlier
+
+
+@pytest.mark.parametrize(
+    ("norms", "count"), [([1, 1, 3], 0), ([1, 1, 3.01], 1), ([2, 4], 0), ([2, 4.01], 1), ([3.01], 1)]
+)
+def test_a_round_of_few_updates_is_also_judged_by_the_earlier_ones(norms: Sequence[float], count: int) -> None:
+    rule = replace(RULE, earlier=3)
+    updates = sizes(*norms, 0)
+    assert len(rule.outliers(updates, rate=0.5)) == count
+
+
+def test_updates_without_examples_are_judged_like_others() -> None:
+    assert RULE.outliers(sizes(*[1] * 19, 3, examples=0), rate=1) == ["0/19"]
+
+
+@pytest.mark.parametrize(
+    ("factor", "earlier", "limit"), [(2, 0, 6), (2, 10, 7.5), (1.25, 10, 6.25), (2, 1e6, OUTLIER_NORM)]
+)
+def test_the_norm_that_is_sure_to_count_follows_the_updates_so_far(factor: float, earlier: float, limit: float) -> None:
+    sure = SureNorms(replace(RULE, factor=factor, earlier=earlier), tasks=20, rate=0.5)
+    for norm in (5, 1, 3, 4):
+        sure.note(norm)
+    assert sure.limit == limit
+
+
+@pytest.mark.parametrize(("task_round", "outliers"), [(5, {"u19"}), (4, {"u19"}), (3, set())])
+def test_a_stale_update_may_be_as_much_larger_as_its_learning_rate_was(task_round: int, outliers: set[str]) -> None:
+    state = RoundState(RUN, 5, QuorumSpec(), planned(20, 20, round=5), outlier_rule=replace(RULE, decay=0.5))
+    for index in range(20):
+        user = f"u{index}"
+        state.counted[user] = PendingUpdate(index, submitted(user, round=task_round if index == 19 else 5))
+    assert state.outliers_by(dict.fromkeys(state.counted, 1.0) | {"u19": 8}) == outliers

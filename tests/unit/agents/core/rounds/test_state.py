@@ -7,12 +7,23 @@ from datetime import timedelta
 import numpy as np
 import pytest
 
+from fedbus.agents.core.rounds.progress import RoundProgress
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection
-from fedbus.agents.core.schemas.events import MAX_EXTENSIONS, RoundClosed, RoundExtended, RoundFailed, UpdateRejected
+from fedbus.agents.core.schemas.events import (
+    MAX_EXTENSIONS,
+    EvaluationFailed,
+    RoundClosed,
+    RoundExtended,
+    RoundFailed,
+    RoundStarted,
+    TaskDropped,
+    UpdateRejected,
+)
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.payload import Payload
 from tests.support.builders import ANY_REF, RUN, START, Stream, assigned, planned, submitted
+from tests.vectors import view_case
 
 
 class Round:
@@ -300,3 +311,101 @@ def test_a_rejection_that_names_another_attempt_changes_nothing() -> None:
     round_.fold(submitted("u0"))
     round_.fold(UpdateRejected(run=RUN, round=1, user="u0", attempt="lease-1", code="size", reason="", client="c"))
     assert list(round_.state.accepted()) == ["u0"]
+
+
+def taken_back(pending: PendingUpdate) -> UpdateRejected:
+    return Rejection(pending.sequence, pending.update, "nonfinite", "NaN").as_event()
+
+
+@pytest.mark.parametrize(("updates", "closes_at_s"), [(2, 16), (3, 12)])
+def test_the_grace_begins_anew_only_if_a_rejection_has_cost_the_quorum(updates: int, closes_at_s: int) -> None:
+    round_ = Round(users=6, quorum=2, grace_s=10)
+    first, *_ = [round_.fold(submitted(f"u{index}"), after_s=1) for index in range(updates)]
+    round_.fold(taken_back(first))
+    assert round_.fold(submitted("u0")).code == "duplicate"
+    round_.fold(submitted("u4"), after_s=4)
+    assert round_.state.next_decision_at() == START + timedelta(seconds=closes_at_s)
+
+
+def test_a_closed_round_keeps_its_updates_whatever_follows() -> None:
+    round_ = Round(users=3, quorum=2)
+    first, _ = (round_.fold(submitted(user)) for user in ("u0", "u1"))
+    closed = round_.decide(0)
+    round_.fold(closed)
+    for late in (
+        taken_back(first),
+        view_case.rejection("u2", "lease-1", "refused"),
+        view_case.closed(through=1),
+        view_case.extended(1),
+        planned(9, 9),
+        RoundFailed(run=RUN, round=1, reason="another aggregator has missed the quorum"),
+    ):
+        round_.fold(late)
+    state = round_.state
+    assert ([*state.accepted()], state.excluded, state.closed, state.failed) == (["u0", "u1"], set(), closed, None)
+    assert (state.planned, state.timer.extensions) == (planned(3, 2), 0)
+
+
+@pytest.mark.parametrize("change", [{"run": "another"}, {"round": 2}])
+def test_an_update_for_another_run_or_round_is_ignored(change: dict[str, object]) -> None:
+    assert Round(users=1, quorum=1).fold(submitted("u0").model_copy(update=change)) is None
+
+
+def test_a_round_fails_as_soon_as_refused_tasks_put_the_quorum_out_of_reach() -> None:
+    round_ = Round(users=5, quorum=3)
+    round_.fold(submitted("u0"))
+    # The first user already has an update, and the second is refused twice.
+    for user in ("u0", "u1", "u1", "u2", "u3"):
+        assert round_.decide(0) is None
+        round_.fold(view_case.rejection(user, "lease-1", "refused"))
+    assert isinstance(round_.decide(0), RoundFailed)
+
+
+def test_only_a_user_who_still_waits_for_labels_is_dropped_from_the_quorum_and_only_once() -> None:
+    stream = Stream()
+    state = RoundState(RUN, 1, QuorumSpec())
+    for data in (
+        RoundStarted(run=RUN, round=1, while_labelling=True),
+        planned(4, 4),
+        assigned("u0"),
+        *(TaskDropped(run=RUN, round=1, user=user) for user in ("u0", "u1", "u1")),
+        assigned("u2"),
+        assigned("u3"),
+        TaskDropped(run=RUN, round=1, user="stranger"),
+    ):
+        state.fold(stream.add(data))
+    assert (state.planned.users, state.planned.quorum) == (3, 3)
+
+
+@pytest.mark.parametrize(("now_s", "deadline_s"), [(10, 20), (19.9, 20), (20, 40), (45, 60)])
+def test_after_an_outage_an_extension_gives_a_whole_period_from_now(now_s: float, deadline_s: int) -> None:
+    extended = Round(users=2, quorum=2, deadline_s=10, extensions=1).decide(now_s)
+    assert extended.deadline == START + timedelta(seconds=deadline_s)
+
+
+def test_progress_extends_by_a_quarter_of_the_time_so_far_and_a_repeated_extension_changes_nothing() -> None:
+    round_ = Round(users=2, quorum=2, deadline_s=16, extensions=1)
+    extensions = [extend(round_, progress=progress) for progress in (*[True] * 5, False)]
+    assert [(each.deadline - START).total_seconds() for each in extensions] == [32, 48, 64, 80, 100, 116]
+    for repeated in extensions:
+        round_.fold(repeated)
+    assert (round_.state.timer.deadline, round_.state.timer.idle_extensions) == (extensions[-1].deadline, 1)
+
+
+@pytest.mark.parametrize(
+    ("field", "first", "change"),
+    [
+        ("started", RoundStarted(run=RUN, round=1), {"quorum": 0.5}),
+        ("planned", planned(3, 2), {"quorum": 1}),
+        ("published", view_case.published(), {"updates": 9}),
+        ("failed", RoundFailed(run=RUN, round=1, reason="first"), {"reason": "second"}),
+        ("evaluation_failed", EvaluationFailed(run=RUN, round=1, model=ANY_REF.sha256, reason="a"), {"reason": "b"}),
+    ],
+)
+def test_the_dispatcher_keeps_the_first_event_of_each_kind(
+    field: str, first: Payload, change: dict[str, object]
+) -> None:
+    progress = RoundProgress(START)
+    progress.fold(first)
+    progress.fold(first.model_copy(update=change))
+    assert progress == RoundProgress(START, **{field: first})

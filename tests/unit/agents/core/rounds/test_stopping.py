@@ -30,6 +30,7 @@ from fedbus.tools.views.run import RunView
 from tests.support.builders import ANY_REF, BASE_REF, RUN, START, config, labelled, planned, ref_of, run_started
 from tests.support.verified import problems_of
 from tests.unit.tools.simulation.test_simulate import events_of, simulated, small
+from tests.vectors.view_case import evaluated
 
 FAILS = None
 """Stands for a score whose evaluation fails."""
@@ -103,6 +104,9 @@ class Run:
         ({"stop_at": 0.8, "base": 0.9}, (), "the base model already meets the target of 0.8"),
         ({"stop_at": 0.3, "best_by": "loss", "base": 0.9}, (0.5, 0.2), "target of 0.3: loss is 0.2 "),
         ({"stop_after": 1, "best_by": "loss", "base": 0.9}, (0.5, 0.4, 0.45), "since round 2, whose loss is 0.4 "),
+        ({"stop_after": 1, "best_by": "loss", "base": 0.9}, (0.5, 0.5), "since round 1, whose loss is 0.5 "),
+        ({"stop_at": 0.3, "best_by": "loss", "base": 0.9}, (0.31, 0.3), "round 2 has reached"),
+        ({"stop_after": 1, "best_by": "f1", "rounds": 3}, (0.05, 0.05, 0.05), ""),
         ({"stop_after": 1, "best_by": "auto", "base": 0.9}, (0.5, 0.4, 0.6), "round 2, whose AUC minus loss is -0.4 "),
         ({"stop_after": 1, "kind": REGRESSION, "base": -0.9}, (-0.5, -0.2, -0.3), "round 2, whose R² is -0.2 "),
         ({"stop_after": 2}, (0.5, FAILS, 0.4, FAILS, 0.4), "no gain in 2 rounds since round 1"),
@@ -230,3 +234,9 @@ def test_a_target_does_not_count_while_a_site_that_has_scored_is_away(sites, sto
         about = {"run": RUN, "round": number, "model": ANY_REF.sha256, "images": 20, "details": ANY_REF}
         rule.fold(ModelEvaluated(**about, **scores, users=users, best_by="accuracy"))
     assert bool(rule.reason) == stops
+
+
+def test_a_score_of_the_server_without_halves_stops_nothing():
+    rule = StopRule(config().model_copy(update={"stop_at": 0.8, "stop_after": 1}))
+    rule.fold(evaluated(1, 0.9))
+    assert (rule.reason, rule.released_reason) == ("", "")

@@ -7,8 +7,17 @@ import random
 import pytest
 
 from fedbus.agents.core.client_protocol.runs import Runs
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.results import Halves, Score
-from fedbus.agents.core.views.best import ScoredRound, best_json, best_round, is_clearly_worse
+from fedbus.agents.core.views.best import (
+    ScoredRound,
+    best_json,
+    best_round,
+    contenders_with,
+    is_clearly_worse,
+    marks_for,
+    rounds_in,
+)
 from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.result import is_chosen, result_of
 from fedbus.tools.views.run import RunView
@@ -126,3 +135,58 @@ def test_the_list_of_runs_names_the_criterion_and_its_value() -> None:
     listed.fold(stream.add(evaluated(1, 0.25).model_copy(update={"best_by": "f1:fraud", "updated": score})))
     (line,) = listed.as_json()
     assert [line[key] for key in ("best_round", "best_by", "further", "further_value")] == [1, *["f1:fraud"] * 2, 0.75]
+
+
+@pytest.mark.parametrize("groups", [[()], [("bern",), ("bern", "lyon")]], ids=["server", "sites"])
+@pytest.mark.parametrize("seed", range(10))
+def test_the_contenders_give_the_best_of_all_rounds_after_each_evaluation(
+    seed: int, groups: list[tuple[str, ...]]
+) -> None:
+    draw = random.Random(seed)
+    base = on_halves(0, 0.4, 0.4)
+    events = []
+    for number in range(10):
+        scored = on_halves(number, draw.random(), draw.random()) if number else base
+        fields = {"base": base.score, "updated": scored.score, "users": draw.choice(groups)}
+        if draw.random() < 0.85:
+            fields |= {"base_halves": base.halves, "updated_halves": scored.halves}
+        events.append(evaluated(number, 0).model_copy(update=fields))
+    contenders = ()
+    rounds = []
+    for event in draw.sample(events * 2, 20):
+        contenders = contenders_with(event, contenders)
+        rounds += rounds_in(event)
+        assert best_round(contenders) == best_round(rounds)
+        assert len(contenders) <= 3 * len(groups)
+
+
+def test_only_rounds_of_the_newest_sites_compete_and_by_the_newest_criterion() -> None:
+    both = ("bern", "lyon")
+    rounds = [
+        ScoredRound(1, Score(accuracy=0.9, loss=3), users=both),
+        ScoredRound(2, Score(accuracy=0.6, loss=2), users=both),
+        ScoredRound(3, Score(accuracy=1, loss=1), users=("bern",)),
+        ScoredRound(4, Score(accuracy=0.7, loss=4), criterion=Criterion("loss"), users=both),
+    ]
+    assert [best_round(rounds[:count]).round for count in (2, 3, 4)] == [1, 3, 2]
+
+
+@pytest.mark.parametrize(
+    ("best_by", "users", "accuracy", "competes"),
+    [("f1", (), 0.5, True), ("f1", ("bern",), 0.5, False), ("min:rmse", (), 0.5, False), ("f1", (), None, False)],
+)
+def test_a_round_without_its_criterion_competes_only_if_an_earlier_server_has_scored_it(
+    best_by: str, users: tuple[str, ...], accuracy: float | None, competes: bool
+) -> None:
+    scored = ScoredRound(1, Score(accuracy=accuracy, loss=1), criterion=Criterion.parse(best_by), users=users)
+    assert best_round([scored]) == (scored if competes else None)
+
+
+def test_the_latest_iteration_of_a_fit_is_the_best_whatever_its_score() -> None:
+    steps = [evaluated(number, 0.5 / number).model_copy(update={"calibration": ()}) for number in (1, 3, 2)]
+    assert best_round(scored for step in steps for scored in rounds_in(step)).round == 3
+
+
+def test_a_round_is_marked_as_the_best_only_if_no_other_beats_it() -> None:
+    merits = {1: 0.7, 2: 0.7, 3: 0.6}
+    assert [marks_for(number, merits)[number].strip() for number in (2, 3, 4)] == ["best", "chosen", "best"]

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.views.model_choice import ModelChoice
-from tests.vectors.model_choices import CHOICES, EVE_AFTER_1, REMOVABLE, Story
+from tests.support.builders import planned
+from tests.vectors.model_choices import CHOICES, DROPPED, EVE, EVE_AFTER_1, FAILED, REMOVABLE, Story
+from tests.vectors.view_case import published
 from tests.vectors.visitor_views import model_of
 
 
@@ -43,3 +45,47 @@ def test_only_parts_of_the_newest_model_can_be_taken_out(name):
 )
 def test_a_fallback_has_no_labels_that_were_withheld_dropped_or_taken_out(story, first, rounds):
     assert list(choice_after(story).models_before(first)) == rounds
+
+
+@pytest.mark.parametrize("name", CHOICES)
+def test_reading_all_events_a_second_time_changes_no_choice(name):
+    story, shared, _ = CHOICES[name]
+    choice = choice_after(story)
+    before = (choice.newest, choice.planned, dict(choice.models), dict(choice.went_back))
+    for event in story.events:
+        choice.fold(event)
+    assert (choice.round, choice.newest, choice.planned, choice.models, choice.went_back) == (shared, *before)
+
+
+@pytest.mark.parametrize(
+    ("story", "shared", "held_back"),
+    [
+        (Story().rounds(0.7).then(FAILED), 1, {}),
+        (Story().rounds(0.2).then(FAILED), 0, {1: "worse"}),
+        (Story().rounds(0.7, 0.7).then(DROPPED).then(published(2)), 2, {}),
+        # A late score of an older model does not raise the bar for later ones.
+        (Story().rounds(None, 0.6).scored(1, 1).rounds(0.6), 3, {}),
+        # The operator's model has no score, so the base model sets the bar.
+        (Story().rounds(None).back_to(1).rounds(0.4), 1, {2: "worse"}),
+        (Story().rounds(0.9, 0.9).back_to(1).rounds(0.6), 1, {3: "worse"}),
+        # A removal's model replaces the best one, which may owe its score to the removed answers.
+        (Story().rounds(0.95).rounds(0.6, without=EVE).rounds(0.6), 3, {}),
+    ],
+)
+def test_late_events_change_nothing_and_the_bar_follows_the_operator(story, shared, held_back):
+    choice = choice_after(story)
+    assert (choice.round, choice.held_back) == (shared, held_back)
+
+
+def test_a_trained_model_counts_the_examples_of_its_ancestors_only():
+    story = Story(examples=0)
+    for number, parent, examples in ((1, 0, 3), (2, 1, 5), (3, 1, 11)):
+        story.then(planned(1, 1, round=number), base_model=model_of(parent))
+        story.then(published(number), model=model_of(number), examples=examples)
+    models = choice_after(story).models
+    assert [(model.parent, model.answers) for model in models.values()] == [(0, 0), (0, 3), (1, 8), (1, 14)]
+
+
+def test_pages_get_a_model_from_elsewhere_if_a_round_starts_from_it():
+    choice = choice_after(Story().rounds(0.7).then(planned(1, 1, round=2), base_model=model_of(9)))
+    assert (choice.round, choice.weights) == (0, model_of(9))

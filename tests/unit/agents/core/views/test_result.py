@@ -5,7 +5,11 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.schemas.events import RunFinished
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.views.best import ScoredRound
+from fedbus.agents.core.views.contents import RunContents
+from fedbus.agents.core.views.result import is_chosen, result_of, result_round
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.views.doubts import earlier_result
@@ -51,3 +55,52 @@ def test_with_visitors_the_result_is_what_pages_get_and_neither_the_best_nor_the
         summary.fold(stored)
     assert summary.result == case.view.result
     assert summary.result.round == case.view.visitors.shared_round == 2
+
+
+def scored(*accuracies: float) -> list[ScoredRound]:
+    return [ScoredRound(at, Score(accuracy=value, loss=1), examples=500) for at, value in enumerate(accuracies)]
+
+
+@pytest.mark.parametrize(
+    ("accuracies", "has_ended", "shared", "number"),
+    [
+        ((0.9, 0.8, 0.7), False, None, 2),
+        ((0.9, 0.8, 0.7), True, None, 1),
+        ((0.9, 0.8, 0.7), True, 0, 0),
+        ((0.9,), True, None, 7),
+        ((), False, None, 7),
+    ],
+)
+def test_a_command_takes_the_result_or_else_the_newest_model(accuracies, has_ended, shared, number) -> None:
+    assert result_round(scored(*accuracies), newest=7, has_ended=has_ended, shared=shared) == number
+
+
+@pytest.mark.parametrize(
+    ("has", "has_stop_rule", "chosen"),
+    [
+        (RunContents(), False, True),
+        (RunContents(shared_model=True), False, False),
+        (RunContents(interim_models=False), False, False),
+        (RunContents(shared_model=True), True, True),
+    ],
+)
+def test_scores_choose_the_result_among_rivals_or_by_a_stop_rule(has, has_stop_rule, chosen) -> None:
+    assert is_chosen(scored(0.1, 0.2, 0.3), has, has_ended=True, has_stop_rule=has_stop_rule) == chosen
+
+
+@pytest.mark.parametrize(
+    ("has", "change", "is_compared"),
+    [
+        (RunContents(), {}, True),
+        (RunContents(), {"round": 0}, False),
+        (RunContents(), {"users": ("bern",)}, False),
+        (RunContents(untrained_base=True), {}, False),
+        (RunContents(interim_models=False), {}, False),
+    ],
+)
+def test_a_result_is_compared_only_with_a_trained_base_model_on_the_same_examples(has, change, is_compared) -> None:
+    base, model = scored(0.5, 0.8)
+    result = result_of(model._replace(**change), base, has, is_chosen=True)
+    assert (result.score, result.examples, result.is_independent) == (model.score, 500, False)
+    assert (result.base, result.change) == ((base.score, "gain") if is_compared else (None, None))
+    assert bool(result.comparison) == is_compared
