@@ -30,6 +30,7 @@ CASES: dict[str, tuple[Comparison, list[ClassCount]]] = {
     "restricting loses": (known_head(0.73, baseline=0.5, labeller=None), []),
     "earlier version": (known_head(0.937, baseline=None), []),
     "weak labeller": (new_head(39 / 75, 37 / 75, images=75), LOPSIDED),
+    "weak labeller on the test split": (new_head(20 / 38, 37 / 75, images=38), LOPSIDED),
     "weak labeller without details": (new_head(0.3, 0.5), []),
     "weak labeller passed": (new_head(0.7, 0.5), EVEN),
     "weak labeller replaced": (new_head(30 / 60, 38 / 60, images=60, is_by_person=True), []),

@@ -48,7 +48,9 @@ def _limits(comparison: Comparison, classes: Sequence[ClassCount]) -> Iterator[s
     if has_weak_labeller(comparison):
         evidence = f"labels are right for only {ACCURACY.text(comparison.labeller)} of the test photos"
         if classes:
-            guess = max(count.held_out for count in classes) / comparison.images
+            # Like the labeller's accuracy, the counts cover all test photos. ``comparison.images`` can be half of them.
+            held_out = [count.held_out for count in classes]
+            guess = max(held_out) / sum(held_out)
             evidence += f", and a constant guess for {ACCURACY.text(guess)}"
         if comparison.over_labeller == "gain":
             yield f"the model beats a weak labeller, whose {evidence}; to get further, {comparison.advice_on_labels}"

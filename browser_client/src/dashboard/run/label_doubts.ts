@@ -27,13 +27,15 @@ export function labelDoubts(comparison: Comparison, classes: readonly ClassCount
 }
 
 function limits(comparison: Comparison, classes: readonly ClassCount[]): string[] {
-  const { base, images, labeller } = comparison;
+  const { base, labeller } = comparison;
   if (labeller === null) return [];
   const doubts = [];
   if (hasWeakLabeller(comparison)) {
     let evidence = `labels are right for only ${ACCURACY.text(labeller)} of the test photos`;
     if (classes.length > 0) {
-      const guess = Math.max(...classes.map(({ held_out }) => held_out)) / images;
+      // Like the labeller's accuracy, the counts cover all test photos. `comparison.images` can be half of them.
+      const heldOut = classes.map((count) => count.held_out);
+      const guess = Math.max(...heldOut) / sum(heldOut);
       evidence += `, and a constant guess for ${ACCURACY.text(guess)}`;
     }
     const advice = adviceOnLabels(comparison);

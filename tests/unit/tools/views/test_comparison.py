@@ -53,6 +53,7 @@ def test_training_is_compared_with_the_best_free_result(case: str, said: str) ->
     ("case", "evidence", "is_poor"),
     [
         ("weak labeller", ["49.3%", "rose has 73.3%"], True),
+        ("weak labeller on the test split", ["constant guess for 33.3%", "rose has 73.3%"], True),
         ("weak labeller passed", ["beats a weak labeller"], True),
         ("renamed class", ["no test photo has the class lily"], False),
         ("weak backbone", [SIGLIP], True),
