@@ -10,10 +10,10 @@ import pytest
 from scipy.special import softmax
 
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
-from fedbus.agents.core.schemas.class_sums import Removal
+from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.class_sums import memory
-from fedbus.class_sums.gate import with_limited_weight
+from fedbus.class_sums.gate import doubted, with_limited_weight
 from fedbus.class_sums.memory import HeadMemory
 from fedbus.class_sums.parts import parts_of
 
@@ -149,3 +149,79 @@ def test_sums_that_no_examples_can_have_are_refused(change):
 def test_another_server_state_is_refused(data):
     with pytest.raises(ObjectCorruptError):
         HeadMemory.read(data)
+
+
+def test_counts_and_sums_stay_right_through_merges_totals_removals_and_a_new_run(monkeypatch):
+    monkeypatch.setattr(memory, "MAX_PARTS", 4)
+    gate = 3 * np.eye(3)[:2] * [[1], [2]]
+    head = replace(HeadMemory.first(HeadShape(2, 3)), gate=gate)
+    # The gate doubts the label 0 for the second of these, and no other.
+    plausible, suspect = 5 * np.eye(3)[:2]
+
+    def check(by_class, doubts, first_removable):
+        stored = HeadMemory.read(head.to_bytes())
+        assert stored.counts == HeadCounts(
+            answers=sum(by_class), trusted=0, doubted=doubts, first_removable=first_removable
+        )
+        assert (stored.total.counts.tolist(), stored.total.length) == (by_class, 5 * sum(by_class))
+        np.testing.assert_allclose(stored.total.gram, np.diag([sum(by_class), 0, 0]))
+        assert stored.classes_without_examples == tuple(label for label in (0, 1) if not by_class[label])
+
+    def add(number, visitor, features, label, count):
+        sums = ClassSums.of([features] * count, [label] * count, 2)
+        return head.with_parts(parts_of(sums, number, visitor))
+
+    head = add(1, "eve", suspect, 0, 2)
+    check([0, 0], doubts=2, first_removable=1)
+    for number, visitor, features, count in (
+        (1, "ann", plausible, 3),
+        (2, "eve", suspect, 5),
+        (3, "bob", plausible, 7),
+    ):
+        head = add(number, visitor, features, 0, count)
+    check([10, 0], doubts=7, first_removable=1)
+    head = add(4, "ann", plausible, 0, 11)
+    check([21, 0], doubts=7, first_removable=2)
+    head = head.without(Removal(visitors=("ann",)))
+    check([10, 0], doubts=7, first_removable=2)
+    head = head.with_total(ClassSums.of([plausible] * 13, [1] * 13, 2, with_gram=True), 5)
+    check([10, 13], doubts=7, first_removable=6)
+    head = head.for_new_run().without(Removal(rounds=(2, 3)))
+    check([10, 13], doubts=7, first_removable=1)
+    assert head.merged_vectors == 2 + 13
+
+
+def test_a_new_run_keeps_the_trusted_examples_apart_and_the_same_head():
+    head = taught(*examples(10, distance=1), EMPTY.with_trusted(*examples(30, seed=2, distance=1)))
+    continued = head.for_new_run()
+    assert (len(continued.parts), continued.counts) == (30, head.counts)
+    assert (head.counts.answers + head.counts.doubted, head.counts.trusted) == (10, 30)
+    np.testing.assert_allclose(continued.model(WEIGHTS), head.model(WEIGHTS), atol=0.01)
+
+
+def test_the_gate_doubts_a_label_whose_logit_is_more_than_four_below_the_best():
+    logits = np.array([[9, 5, 0], [9, 4.99, 0], [-9, -5, -20]])
+    assert doubted(np.eye(3), logits, np.array([1, 1, 0])).tolist() == [False, True, False]
+
+
+@pytest.mark.parametrize("names", [None, 1 + MEANS], ids=["no names", "names"])
+def test_the_probabilities_do_not_depend_on_the_scale_of_the_encoder(names):
+    features, labels = examples(30)
+    short, long = (
+        probabilities(
+            taught(scale * features, labels, HeadMemory.first(SHAPE, None if names is None else scale * names)),
+            scale * features,
+        )
+        for scale in (1, 8)
+    )
+    np.testing.assert_allclose(long, short, atol=1e-5)
+
+
+def test_weighted_sums_are_those_of_repeated_examples():
+    features, _ = examples(3)
+    weights = np.array([[2, 1, 0], [0, 0, 0], [0, 3, 1]])
+    rows, labels = (np.repeat(indices.ravel(), weights.ravel()) for indices in np.indices(weights.shape))
+    repeated = ClassSums.of(features[rows], labels, 3, with_gram=True)
+    np.testing.assert_allclose(
+        ClassSums.weighted(features, weights / 4, with_gram=True).values(), repeated.values() / 4
+    )

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
 
+from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.schemas.envelope import Stored
@@ -20,7 +24,7 @@ from fedbus.tools.cli.experiments.wide_table import print_table
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.experiments.cross_validation import Fold
 from fedbus.tools.experiments.fold_results import FoldResults
-from fedbus.tools.experiments.measures import LATE, USERS
+from fedbus.tools.experiments.measures import FINAL, LATE, LOSS, USERS, RunMeasure
 from fedbus.tools.experiments.result_files import write_files, write_tables
 from fedbus.tools.experiments.results import SweepResults
 from fedbus.tools.experiments.results_text import text_table
@@ -220,3 +224,40 @@ def test_a_cross_validation_writes_all_held_out_users_and_replaces_its_tables(tm
         write_files(tmp_path, folds.text_table(), results=folds.table())
     assert '"a, b, c"' in (tmp_path / "results.csv").read_text()
     assert "70.0 ± 14.1" in (tmp_path / "table.md").read_text()
+
+
+@pytest.mark.parametrize(("lead", "value"), [(FINAL, "70.0%"), (LOSS, "0.300")])
+def test_the_best_settings_have_the_best_federated_mean_in_the_direction_of_the_measure(lead: RunMeasure, value: str):
+    made = results([0.9, 0.1, 0.6, 0.8, None, None, *[0.95] * 6], grid={"rounds": [1, 2, 3]}, seeds=2, central=True)
+    best = SweepResults(made.sweep, made.scores, lead).best_so_far()
+    assert "rounds 2," in best
+    assert best.endswith(value)
+
+
+def test_each_moment_of_a_run_is_read_from_its_own_rounds_and_examples():
+    whole = np.array([0.9, 0.2, np.nan, 0.4, 0.6])
+    run = replace(scores(0), curves={Criterion(): whole}, reported={Criterion(): whole / 2}, best_round=3)
+
+    def moments(**changes: Any) -> list[float | None]:
+        return [replace(run, **changes).of(RunMeasure(kind)) for kind in ("final", "best", "late")]
+
+    assert moments() == pytest.approx([0.6, 0.2, 0.4])
+    assert moments(has_stop_rule=True) == pytest.approx([0.3, 0.2, 0.2])
+    assert moments(has_stop_rule=True, reported={}) == pytest.approx([0.6, 0.4, 0.4])
+    assert moments(curves={Criterion(): whole[:1]}, reported={}, best_round=0) == [0.9] * 3
+
+
+def test_each_fold_stands_beside_its_own_baseline_and_means_count_only_finished_runs():
+    made = results([0.6, None, 0.9, None, 0.5, 0.7], seeds=3, central=True)
+    runs = made.sweep.runs
+    folds = FoldResults([Fold(runs[at], (user,), runs[at + 3]) for at, user in enumerate("abc")], made.scores)
+    assert folds.table().rows == [
+        pytest.approx((1, 4, "a", 100, 0.6, 0.4, None, None)),
+        pytest.approx((3, 4, "c", 100, 0.9, 0.1, 0.7, 0.3)),
+    ]
+    assert folds.spread == pytest.approx((0.75, 0.3 / 2**0.5, 2))
+    figures = [re.findall(r"[\d.]+", line) for line in folds.summaries[:2]]
+    assert figures == [["75.0", "21.2", "60.0", "90.0", "2", "3"], ["60.0", "14.1", "50.0", "70.0", "2", "3"]]
+    shown = [(row[0], row[4].split()[0]) for row in folds.text_table().rows]
+    assert shown[:4] == [("1", "60.0"), ("2, central", "50.0"), ("3", "90.0"), ("3, central", "70.0")]
+    assert shown[4:] == [("mean", "75.0"), ("mean, central", "60.0")]

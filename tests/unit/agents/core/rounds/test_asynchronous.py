@@ -116,8 +116,9 @@ def test_a_round_with_few_updates_closes_at_its_last_deadline_and_fails_only_wit
     assert failed.reason.startswith("0 of 4 updates were accepted, 1 are needed; no client finished 4 tasks")
 
 
-def test_a_round_waits_until_all_its_tasks_are_assigned() -> None:
-    world = World(AsynchronousSpec(buffer=1), users=3, rounds=2)
+@pytest.mark.parametrize("spec", [AsynchronousSpec(buffer=1), AsynchronousSpec(period_s=10)], ids=["buffer", "period"])
+def test_a_round_waits_until_all_its_tasks_are_assigned(spec: AsynchronousSpec) -> None:
+    world = World(spec, users=3, rounds=2)
     dispatcher = Dispatcher(world)
     dispatcher.act()
     dispatcher.act(most=1)
@@ -127,7 +128,7 @@ def test_a_round_waits_until_all_its_tasks_are_assigned() -> None:
     assert not world.all(RoundClosed)
     Dispatcher(world).act()
     assert [task.user for task in world.all(TaskAssigned)] == ["u0", "u1", "u2"]
-    aggregator.act()
+    aggregator.act(after_s=10)
     assert len(world.all(RoundClosed)) == 1
 
 
@@ -307,6 +308,15 @@ def test_the_period_counts_from_the_first_plan_and_ends_by_the_clock_of_the_brok
     fifth.fold(submitted("stranger", round=5), after_s=6)
     closed = fifth.state.decide(START)
     assert (closed.reason, closed.accepted, closed.missing, closed.through) == ("period", 1, 5, update.sequence)
+    fifth.fold(closed)
+    assert fifth.state.next_decision_at() is None
+
+
+def test_the_deadline_comes_before_a_longer_period() -> None:
+    fifth = FifthRound()
+    fifth.state.period_s = 100
+    fifth.fold(submitted("user", round=4))
+    assert fifth.state.next_decision_at() == START + timedelta(seconds=60)
 
 
 @pytest.mark.parametrize(("updates", "decision"), [(0, RoundFailed), (1, RoundClosed)])

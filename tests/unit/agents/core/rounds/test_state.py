@@ -387,7 +387,7 @@ def test_progress_extends_by_a_quarter_of_the_time_so_far_and_a_repeated_extensi
     round_ = Round(users=2, quorum=2, deadline_s=16, extensions=1)
     extensions = [extend(round_, progress=progress) for progress in (*[True] * 5, False)]
     assert [(each.deadline - START).total_seconds() for each in extensions] == [32, 48, 64, 80, 100, 116]
-    for repeated in extensions:
+    for repeated in reversed(extensions):
         round_.fold(repeated)
     assert (round_.state.timer.deadline, round_.state.timer.idle_extensions) == (extensions[-1].deadline, 1)
 

@@ -9,7 +9,7 @@ import pytest
 from numpy.typing import NDArray
 
 from fedbus.agents.core.strategies import stored_updates
-from fedbus.agents.core.strategies.accumulators import StoredUpdates
+from fedbus.agents.core.strategies.accumulators import StoredUpdates, clips_closely
 from fedbus.agents.core.strategies.distances import distances_to, squared_distances
 from fedbus.agents.core.strategies.krum import MAX_COMPARED, mean_near_median
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
@@ -85,3 +85,49 @@ def test_distances_are_those_of_the_updates_whatever_their_sizes(monkeypatch: py
 def test_more_updates_than_can_be_compared_are_refused() -> None:
     with pytest.raises(StrategyFailedError, match="at most 1000"):
         next_model("krum", [np.ones(1, np.float32)] * (MAX_COMPARED + 1))
+
+
+@pytest.mark.parametrize(
+    ("strategy", "settings", "fewest"),
+    [
+        ("median", {}, 3),
+        ("trimmed-mean", {"cut": 0.125}, 8),
+        ("centred-clipping", {}, 3),
+        ("centred-clipping", {"radius": 1}, None),
+        ("krum", {}, 5),
+        ("krum", {"hostile": 0}, None),
+        ("multi-krum", {}, 5),
+        ("multi-krum", {"keep": 6}, 7),
+        ("bulyan", {}, 7),
+    ],
+)
+def test_a_strategy_claims_to_withstand_a_hostile_update_only_among_enough_others(
+    strategy: str, settings: dict[str, float], fewest: int | None
+) -> None:
+    rule = create_strategy(strategy, settings)
+    assert next(filter(rule.withstands_one, range(1, 20)), None) == fewest
+
+
+def test_only_a_close_limit_among_three_updates_counts_as_clipping() -> None:
+    assert clips_closely(3, updates=3)
+    assert not any(clips_closely(*case) for case in [(3.01, 3), (3, 2), (0, 3), (None, 3)])
+
+
+@pytest.mark.parametrize(("strategy", "hostile", "fewest"), [("krum", 3, 9), ("bulyan", 2, 11), ("krum", 0, 1)])
+def test_a_run_needs_enough_updates_for_its_hostile_ones_and_few_enough_to_compare(
+    strategy: str, hostile: int, fewest: int
+) -> None:
+    rule = create_strategy(strategy, {"hostile": hostile})
+    allowed = [updates for updates in range(1, MAX_COMPARED + 2) if not rule.problem_with(updates)]
+    assert (allowed[0], allowed[-1]) == (fewest, MAX_COMPARED)
+
+
+@pytest.mark.parametrize(("count", "hostile", "neighbours"), [(9, None, 4), (9, 1, 6), (6, 5, 3), (4, None, 2)])
+def test_multi_krum_keeps_all_but_the_hostile_updates_by_default(
+    count: int, hostile: int | None, neighbours: int
+) -> None:
+    updates = np.array(honest(count, 10))
+    squares = np.sort(((updates[:, None] - updates) ** 2).sum(axis=2), axis=1)
+    kept = np.argsort(squares[:, : neighbours + 1].sum(axis=1))[: neighbours + 2]
+    settings = {} if hostile is None else {"hostile": hostile}
+    np.testing.assert_allclose(next_model("multi-krum", updates, **settings), updates[kept].mean(axis=0), rtol=1e-6)

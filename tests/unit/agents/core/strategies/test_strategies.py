@@ -19,7 +19,7 @@ from fedbus.agents.core.learning.limits import NonFiniteUpdateError
 from fedbus.agents.core.learning.local_method import LocalMethod, StepCorrection, UserVectors
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.rounds.server_update import AggregatedModel
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.accumulators import StoredUpdates
@@ -372,3 +372,38 @@ for count in range(1, 41):
     peak_mb_of_10, peak_mb_of_40 = map(int, done.stdout.split())
     # The 30 additional updates have 120 MB.
     assert peak_mb_of_40 - peak_mb_of_10 < 30
+
+
+def test_a_pull_never_takes_the_model_beyond_its_anchor() -> None:
+    first = np.arange(SIZE, dtype=np.float32)
+    run = settings_for("anchored", strategy_settings={"pull": 3 / planned(1, 1).learning_rate})
+    np.testing.assert_allclose(made(run, [(first, 1)], kept=first.tobytes()).model, first, atol=1e-6)
+
+
+def test_scaffold_scales_its_step_and_counts_only_clients_with_examples() -> None:
+    strategy = create_strategy("scaffold", {"server_learning_rate": 0.5, "weighted": False})
+    means = strategy.new_accumulator(3)
+    for user, value, examples in (("a", 2, 7), ("b", 4, 3), ("empty", 100, 0)):
+        means.add_trained(user, [(slice(0, 3), np.full(3, value, np.float32))], examples, LocalWork(4, 0.25, 0.0))
+    parent, model, control = np.ones((3, 3), np.float32)
+    strategy.step(means, Step(1, parent, None, model, {"control": control}, users=5, statistics=slice(2, 3)))
+    np.testing.assert_allclose(model, 1 + 0.5 * 3)
+    # Running statistics have no gradient to correct.
+    np.testing.assert_allclose(control, [-2 / 5 * 3, -2 / 5 * 3, 0])
+
+
+def test_fednova_takes_a_stale_update_with_the_learning_rate_and_the_steps_of_its_task() -> None:
+    training = config().training.model_copy(update={"learning_rate_decay": 0.5, "proximal": 2.0, "momentum": 0.0})
+    run = settings_for("fednova", training=training, asynchronous=AsynchronousSpec(buffer=1, staleness_exponent=0))
+    aggregation = RoundAggregation(run_started(run), 3)
+    stream = Stream()
+    objects: dict[str, bytes] = {}
+    update = submitted("u0", round=1, examples=3, objects=objects)
+    for data in (planned(1, 1, round=3), update):
+        aggregation.fold(stream.add(data))
+    aggregation.sum.add(*aggregation.wanted(), objects[update.update.sha256])
+    # Each example and its augmentations are one batch.
+    steps = update.metrics.examples
+    pull = 2.0 * 0.1 / 0.5**2
+    normaliser = (1 - (1 - pull) ** steps) / pull
+    np.testing.assert_allclose(aggregation.made(bytes(16), None).model, 0.5 * steps / normaliser, rtol=1e-5)
