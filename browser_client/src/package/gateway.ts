@@ -54,7 +54,7 @@ export class Gateway {
     return new Gateway(gatewayBase(url.href, url), token?.trim() ?? '');
   }
 
-  /** Return the run's shared model. A `query` names a visitor, whose standing it then includes. */
+  /** Return the run's shared model. If `query` names a visitor, the response includes their standing. */
   model(run: string, query = ''): Promise<SharedModel> {
     return this.#get(`runs/${run}/model${query}`, SharedModel);
   }

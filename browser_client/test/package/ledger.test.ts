@@ -162,6 +162,12 @@ describe.each([
     expect(models).toEqual(['coming', 'withheld', 'here']);
   });
 
+  test('before the first round, an answer waits for that, and not for other visitors', () => {
+    const browser = open().answer('a1');
+    browser.places.round = 0;
+    expect(browser.shown.status).toMatchObject({ answers: 'nextRound', model: null });
+  });
+
   test('a deleted example leaves only a fingerprint, and none once the run is over', async () => {
     const browser = open();
     await browser.endRound(browser.answer('a1').send());

@@ -47,7 +47,7 @@ class Correcting {
   #question: Question | null = null;
   #error: FedbusError | null = null;
   #isUpdating = false;
-  /** The answers that the client has not stored yet. `isOffline` marks one that waits because the server is down. */
+  /** The answers that the client has not stored yet. `isOffline` marks one that waits for a first response. */
   readonly #pending = new Set<{ isOffline: boolean }>();
 
   readonly #download = h('div', 'download');

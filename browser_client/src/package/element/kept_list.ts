@@ -26,7 +26,7 @@ export interface Answers extends Pick<Shelf, 'key' | 'examples' | 'classes' | 'p
 
 const lists = new WeakMap<object, KeptList>();
 
-/** Return the element's one list. It has a box of its own, until a view detaches it. */
+/** Return the element's list, and create it if necessary. It has a separate box until a view detaches it. */
 export function keptList(host: Host<never>): KeptList {
   if (!lists.has(host)) lists.set(host, new KeptList(host));
   return lists.get(host)!;
@@ -59,7 +59,7 @@ export class KeptList {
     void this.#attempt(() => this.#readShelves());
   }
 
-  /** Take the list out of its own box, and return it. */
+  /** Remove the separate box, and return the list for a view to place. */
   detach(): HTMLElement {
     this.#box.remove();
     return this.node;

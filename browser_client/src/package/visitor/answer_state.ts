@@ -1,11 +1,11 @@
-/** Gives each kept answer its one state. What is sent, and every text and count on the page, follow from that. */
+/** Derives the state of a kept answer. The state decides what is sent, and every text and count on the page. */
 import { VISITOR_ROUNDS } from '../../schemas/generated/constants';
 import { contains, type Entry, isUnsettled, type Ledger, printOf, type SentUpdate, updatesWith } from './ledger';
 
 export type AnswerState =
   /** The answer is stored, and no update that may still count has it. */
   | { readonly name: 'waiting' }
-  /** It is in an update of which nobody knows yet whether the server has it. */
+  /** It is in an update that may or may not count at the server. */
   | { readonly name: 'sent' }
   /** The gateway has it for a round that has no receipt yet. */
   | { readonly name: 'accepted'; readonly round: number }

@@ -40,7 +40,7 @@ export interface SentUpdate extends Totals {
   readonly sha256: string;
   /** The page's public token. With another one, a browser is another visitor. Null if an earlier version lost it. */
   token: string | null;
-  /** `wasWrong` is about the first prediction for the example that the server has heard of. */
+  /** `wasWrong` is the first verdict on the example that has reached the server. */
   answers: readonly (Print & { readonly wasWrong: boolean })[];
   /**
    * An update is `sent`, and `accepted` once the gateway confirms that. Its round's receipt then settles it as

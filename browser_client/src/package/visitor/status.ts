@@ -10,7 +10,7 @@ import type { KeptExample, VisitorState, VisitorStatus } from '../api';
 import { type AnswerState, stateOf } from './answer_state';
 import type { Kept } from './kept';
 import type { Ledger } from './ledger';
-import type { Rule } from './rule';
+import type { Round, Rule } from './rule';
 import { textOf } from './words';
 
 /**
@@ -46,7 +46,8 @@ export function describe(
   const count = (state: KeptExample['state']): number => examples.filter((example) => example.state === state).length;
   // This is one status for all answers together.
   let answers: VisitorStatus['answers'] = null;
-  if (count('waiting') > 0) answers = activity === 'queued' && rule.isFull(ledger!, places!) ? 'nextRound' : activity;
+  if (count('waiting') > 0)
+    answers = activity === 'queued' && isClosed(ledger!, rule, places!) ? 'nextRound' : activity;
   else if (count('lost') > 0) answers = 'lost';
   else if (count('arrived') > 0) answers = 'arrived';
   const missing = places ? Math.max(0, places.count - places.taken) : 0;
@@ -73,6 +74,9 @@ export function describe(
   };
 }
 
+/** Return whether no round takes this visitor's answers now. Round 0 lasts until the operator starts the first. */
+const isClosed = (ledger: Ledger, rule: Rule, round: Round): boolean => round.round === 0 || rule.isFull(ledger, round);
+
 /** Return the state of the model that includes all answers which are not dropped or lost. */
 function nextModel(ledger: Ledger, model: SharedModel, missing: number): VisitorStatus['model'] {
   const { places } = model;
@@ -83,7 +87,7 @@ function nextModel(ledger: Ledger, model: SharedModel, missing: number): Visitor
     return state.name !== 'dropped' && state.name !== 'lost';
   };
   if (states.some(isInNoModel)) {
-    if (places === null) return null;
+    if (places === null || places.round === 0) return null;
     return missing > 0 ? 'waiting' : 'coming';
   }
   const isShared = states.every((state) => state.name !== 'counted' || state.round <= model.round);

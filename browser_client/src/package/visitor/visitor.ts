@@ -9,7 +9,6 @@
  *
  * A `Visitor` outlives the client's sessions, each of which calls `start`.
  */
-import { sleep } from '../../objects/requests';
 import { offerOf, readStatement } from '../../privacy/offer';
 import type { SharedModel } from '../../schemas/generated/gateway';
 import { joinShards } from '../../training/shards';
@@ -35,6 +34,7 @@ import {
   type Update,
   verdictsOf,
 } from './ledger_edits';
+import { Polls } from './polls';
 import { review } from './review';
 import type { Need, Rule } from './rule';
 import { type Activity, describe } from './status';
@@ -49,10 +49,6 @@ const MAX_KEPT = 200;
 const MAX_CLASSES = 2_000;
 /** The codes of failed polls that waiting does not mend. */
 const REFUSALS = ['token', 'role', 'origin_refused', 'no_run', 'run_unknown'];
-/** Milliseconds between two polls of the round. */
-const POLL_MS = 2_000;
-/** After so many intervals without a change, polling slows down by this factor. */
-const QUIET_POLLS = 5;
 
 /** The `Client` that has created the `Visitor`. It asks the page for consent, and reports state and errors. */
 interface Parent {
@@ -90,20 +86,14 @@ export class Visitor {
   readonly #courier: Courier;
   /** Aborted while the client is not running. Examples can then be added and deleted, but nothing is uploaded. */
   #session = AbortSignal.abort();
-  /** The number of polling intervals since the ledger or the run has changed. */
-  #quietPolls = 0;
+  readonly #polls = new Polls(() => this.#poll());
   #hasPollFailed = false;
   /** True from an answer until the next poll, which then checks that the run is still the same. */
   #hasNewAnswers = false;
-  #lastPoll = Promise.resolve();
-  /** The poll that waits for its turn, if any. */
-  #nextPoll: Promise<void> | null = null;
   /** The end of the queue in which changes of the ledger wait for each other. */
   #lastChange: Promise<unknown> = Promise.resolve();
   /** The number of queued changes of the ledger. `#steer` waits for 0, so that it never acts on old data. */
   #openChanges = 0;
-  /** The number of unfinished calls of `#thenPoll`. */
-  #awaitedPolls = 0;
   #shown: VisitorState | null = null;
 
   /**
@@ -140,13 +130,9 @@ export class Visitor {
     };
     document.addEventListener('visibilitychange', onAttention, { signal });
     addEventListener('focus', () => void this.#takeOver(), { signal });
-    addEventListener('online', () => void this.#poll(), { signal });
-    await this.#thenPoll(() => this.#takeOver());
-    for (;;) {
-      await sleep(POLL_MS);
-      if (signal.aborted) return;
-      if (this.#isPollDue()) await this.#poll();
-    }
+    await this.#pollAfter(this.#takeOver());
+    // Polls are needed only for a visible status or a pending upload.
+    await this.#polls.repeat(() => !document.hidden || this.#need !== 'none', signal);
   }
 
   /**
@@ -167,7 +153,7 @@ export class Visitor {
       if (!agrees) return false;
     }
     // Wait for the gateway only if there is no room. Older examples may be in a model by now, and can then be deleted.
-    if (this.#kept.contents.size + examples.length > MAX_KEPT) await this.#poll();
+    if (this.#kept.contents.size + examples.length > MAX_KEPT) await this.#polls.now();
     await this.#storeAnswers((before) => this.#withExamples(before, agreement, examples), examples);
     return true;
   }
@@ -252,7 +238,7 @@ export class Visitor {
     const stored = this.#store(change, added);
     this.#hasNewAnswers = true;
     // The caller gets a failure.
-    void this.#thenPoll(() => stored.catch(() => undefined));
+    void this.#pollAfter(stored.catch(() => undefined));
     return stored;
   }
 
@@ -285,7 +271,7 @@ export class Visitor {
       } finally {
         this.#openChanges -= 1;
       }
-      this.#quietPolls = 0;
+      this.#polls.speedUp();
       this.#steer();
     };
     this.#openChanges += 1;
@@ -296,37 +282,14 @@ export class Visitor {
 
   // The rounds
 
-  /** Count one interval, and return whether to poll. Polls are needed only for a visible status or a pending upload. */
-  #isPollDue(): boolean {
-    if (document.hidden && this.#need === 'none') return false;
-    this.#quietPolls += 1;
-    return this.#quietPolls < QUIET_POLLS || this.#quietPolls % QUIET_POLLS === 0;
-  }
-
-  /**
-   * Make a change, and then poll. Until that is done, the state of the run counts as out of date: nothing new is sent,
-   * and the status is silent about the next model.
-   */
-  async #thenPoll(change: () => Promise<void>): Promise<void> {
-    this.#awaitedPolls += 1;
-    await change();
-    await this.#poll();
-    this.#awaitedPolls -= 1;
+  /** Poll after a change of the ledger. Until then, nothing new is sent, and nothing is said about the next model. */
+  async #pollAfter(change: Promise<void>): Promise<void> {
+    await this.#polls.after(change);
     this.#steer();
   }
 
-  /** Resolve after a poll that begins no earlier than now. Polls take turns, so no old response follows a newer one. */
-  #poll(): Promise<void> {
-    this.#nextPoll ??= this.#lastPoll.then(() => {
-      this.#nextPoll = null;
-      return this.#pollNow();
-    });
-    this.#lastPoll = this.#nextPoll;
-    return this.#nextPoll;
-  }
-
   /** Fetch the state of the run, and note what has become of earlier updates. A failure is shown as an outage. */
-  async #pollNow(): Promise<void> {
+  async #poll(): Promise<void> {
     const checksRun = this.#hasNewAnswers || this.#hasPollFailed;
     this.#hasNewAnswers = false;
     try {
@@ -348,7 +311,7 @@ export class Visitor {
     const edited = structuredClone(this.#kept.ledger);
     if (edited !== null) edit(edited);
     if (!isEqual(edited, this.#kept.ledger)) await this.#editOrStop(edit);
-    if (!isEqual(model, this.state)) this.#quietPolls = 0;
+    if (!isEqual(model, this.state)) this.#polls.speedUp();
     this.state = model;
   }
 
@@ -378,7 +341,7 @@ export class Visitor {
       // Closing gives the place back.
       if (isOutdated(courier.load, ledger)) courier.close();
       // Without the gateway, the engine's files would not load either.
-      const knowsRun = this.#awaitedPolls === 0 && !this.#hasPollFailed;
+      const knowsRun = this.#polls.isCurrent && !this.#hasPollFailed;
       if (courier.load === null && knowsRun) this.#askOrRest(ledger);
     } else if (!courier.isWarm) {
       // A warm courier has never connected. It only keeps the model open while the visitor reads the consent.
@@ -440,7 +403,7 @@ export class Visitor {
   async #record(update: Update, load: Load, predictions: readonly number[]): Promise<boolean> {
     const { token } = this.parent.gateway;
     // A round can begin because the operator has dropped the one before, with these very answers.
-    if (this.#kept.ledger?.round !== update.round) await this.#poll();
+    if (this.#kept.ledger?.round !== update.round) await this.#polls.now();
     let isAllowed = false;
     await this.#editOrStop((ledger) => {
       if (ledger.tab !== this.#tabId || ledger.round !== update.round || isOutdated(load, ledger)) return;
@@ -459,7 +422,7 @@ export class Visitor {
       if (accepted) noteAccepted(ledger, accepted);
     };
     // The status says for how many visitors the round still waits. Until the next poll, that would include this one.
-    return this.#thenPoll(() => this.#editOrStop(note));
+    return this.#pollAfter(this.#editOrStop(note));
   }
 
   // The display
@@ -474,15 +437,13 @@ export class Visitor {
   async #onFailure(state: Partial<VisitState>): Promise<void> {
     const session = this.#session;
     this.#courier.close();
-    this.#awaitedPolls += 1;
-    await this.#poll();
-    this.#awaitedPolls -= 1;
+    await this.#polls.after();
     if (!this.#hasPollFailed && !session.aborted) this.parent.show(state);
   }
 
   get #activity(): Activity {
     if (this.#hasPollFailed || this.#courier.hasLostConnection) return 'offline';
-    return this.#courier.isSending || this.#awaitedPolls > 0 ? 'sending' : 'queued';
+    return this.#courier.isSending || !this.#polls.isCurrent ? 'sending' : 'queued';
   }
 
   get #phase(): Phase {
@@ -493,7 +454,7 @@ export class Visitor {
 
   /** Report the status to the page. A stopped client keeps the phase that `Client` has set. */
   #show(): void {
-    const isCurrent = this.#awaitedPolls === 0;
+    const { isCurrent } = this.#polls;
     const display = describe(this.#kept, this.#rule, this.state, this.#activity, isCurrent);
     // An arrival is announced together with the news about the model. What the visitor changes shows at once.
     const isOnlyArrival = display.status.answers === 'arrived' && isEqual(labelsIn(display), labelsIn(this.#shown));
