@@ -321,5 +321,8 @@ async def test_a_visitor_corrects_the_estimate_for_a_row(school: School, chromiu
         await page.evaluate(SCRIPT, [other.url, other.token])
         typo = "shared().then((model) => model.predict([{ area: 3, twon: 'Ulm' }])).catch(({ message }) => message)"
         assert await page.evaluate(typo) == 'Example 0 needs a category value for "town".'
+        late = "client.add([{ area: 3, town: 'Ulm' }], [40]).catch(({ code }) => code)"
+        await page.wait_for_function("client.state.phase === 'finished'")
+        assert await page.evaluate(late) == "no_run"
     assert metrics_of(visitor, "judged", "corrected") == [(1, 0)] * 3
     check_traffic(visitor)

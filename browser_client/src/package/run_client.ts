@@ -185,7 +185,7 @@ export class Client {
 
   /** Return the one `Visitor` of this client. The first call loads its script. */
   async #visitorOf(survey: Survey): Promise<Visitor> {
-    const { run, has_visitors, artifacts } = onlyRun(survey);
+    const { run, has_visitors } = onlyRun(survey);
     if (!has_visitors) {
       throw new FedbusError('options', `the run ${run} has no visitors`, 'Start it with `--visitors`, or call `use`.');
     }
@@ -201,9 +201,12 @@ export class Client {
       show: this.#show.bind(this),
       fail: this.#fail.bind(this),
     };
-    const [runState, { model }] = await Promise.all([parent.gateway.model(run), parent.gateway.files(artifacts!)]);
+    const runState = await parent.gateway.model(run);
+    // The list of runs names no artifacts for a finished one.
+    const only = { ...survey.only!, artifacts: runState.artifacts };
+    const { model } = await parent.gateway.files(only.artifacts);
     // Another call may have created it during the awaits.
-    this.#visitor ??= new Visitor(parent, survey, runState, model?.classes ?? []);
+    this.#visitor ??= new Visitor(parent, { ...survey, only }, runState, model?.classes ?? []);
     return this.#visitor;
   }
 
