@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from contextlib import nullcontext
 from dataclasses import replace
 
 import numpy as np
@@ -10,6 +11,7 @@ import pytest
 from scipy.special import softmax
 
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
+from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.class_sums import memory
@@ -94,10 +96,11 @@ def test_taking_parts_out_gives_the_head_that_never_had_them():
     assert rest.counts.answers == 14
 
 
-def test_old_rounds_are_merged_and_still_count(monkeypatch):
+@pytest.mark.parametrize("most_parts", [10, 14])
+def test_old_rounds_are_merged_and_still_count(monkeypatch, most_parts):
     start = HeadMemory.first(SHAPE, 1 + MEANS)
     whole = taught(*examples(50), start)
-    monkeypatch.setattr(memory, "MAX_PARTS", 12)
+    monkeypatch.setattr(memory, "MAX_PARTS", most_parts)
     merged = taught(*examples(50), start)
 
     assert (len(merged.parts), merged.counts.answers, merged.counts.first_removable) == (10, 50, 9)
@@ -143,6 +146,33 @@ def test_sums_that_no_examples_can_have_are_refused(change):
     honest.check(20)
     with pytest.raises(ImpossibleSumsError):
         replace(honest, **change).check(20)
+
+
+@pytest.mark.parametrize("with_gram", [False, True])
+def test_an_update_has_its_stated_size_and_is_possible_without_some_classes(with_gram):
+    sums = ClassSums.of(MEANS, [0, 2, 2], 3, with_gram=with_gram)
+    assert len(sums.integers()) == SHAPE.sums(with_gram=with_gram)
+    read = ClassSums.read(sums.integers() / UNIT, SHAPE)
+    read.check(3)
+    np.testing.assert_allclose(read.values(), sums.values(), atol=1e-6)
+
+
+@pytest.mark.parametrize(
+    ("sum_length", "mean_length", "is_possible"),
+    [(4, 1e-3, True), (4, 1e5, True), (4.01, 1, False), (4, 0.9e-3, False), (4, 1.1e5, False)],
+)
+def test_the_limits_of_sums_grow_with_their_examples(sum_length, mean_length, is_possible):
+    sums = ClassSums(np.array([4.0, 0]), np.diag([sum_length, 0]), 4 * mean_length)
+    with nullcontext() if is_possible else pytest.raises(ImpossibleSumsError):
+        sums.check(4)
+
+
+def test_only_the_fractions_of_a_labeller_change_the_calibration():
+    features, labels = examples(40)
+    whole = taught(features, labels)
+    halves = ClassSums.weighted(features[:1], np.array([[0.5, 0.5, 0]]))
+    for head, is_same in ((whole, True), (whole.with_parts(parts_of(halves, 9)), False)):
+        assert np.array_equal(head.model(WEIGHTS), head.model(WEIGHTS, may_have_weights=True)) == is_same
 
 
 @pytest.mark.parametrize("data", [b"", b"\xff" * 64, bytes(64)])

@@ -7,19 +7,28 @@ from itertools import permutations
 
 import numpy as np
 import pytest
+from scipy import stats
 
 from fedbus.agents.core.learning import algebra
 from fedbus.agents.core.learning.calibration import pooled_calibration
 from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS
+from fedbus.data.person_counts import UNKNOWN, Persons
 from fedbus.statistics.fits import basis, risk_sets
+from fedbus.statistics.fits.clusters import cluster_correction, clusters_of, sandwich, score_products
 from fedbus.statistics.fits.concordance import concordance
+from fedbus.statistics.fits.derivatives import Derivatives
+from fedbus.statistics.fits.effects import usual_step
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.interface import FitFailedError, SumsTooLargeError, as_integers
+from fedbus.statistics.fits.knots import counts_on, grid_of, knots_of
 from fedbus.statistics.fits.local import derivatives_at, without_held_out
 from fedbus.statistics.fits.model import read_model
+from fedbus.statistics.fits.newton import newton_step
 from fedbus.statistics.fits.registry import fit_named
+from fedbus.statistics.fits.smoothing import Penalties
+from fedbus.statistics.fits.survival import observed_risk, predicted_risks
 
 ILL = Variable(name="ill", levels=("no", "yes"))
 DIED = Variable(name="died", is_yes_no=True)
@@ -207,3 +216,121 @@ def test_a_true_model_is_calibrated_and_an_exaggerated_one_is_not(family):
         return max(abs(group.predicted - group.observed) for group in pooled)
 
     assert largest_miss(1) < 0.1 < largest_miss(3)
+
+
+def test_least_squares_gives_the_table_of_the_textbook_in_the_units_of_the_columns():
+    random = np.random.default_rng(0)
+    age = random.normal(60, 12, 30)
+    smokes = np.arange(30) % 4 == 0
+    ward = np.arange(30) % 3
+    cost = 900 - 3 * age + 40 * smokes + 25 * (ward == 2) + random.normal(0, 30, 30)
+    inputs = (
+        Variable(name="age", centre=50, spread=20),
+        Variable(name="smokes", is_yes_no=True),
+        Variable(name="ward", levels=("a", "b", "c")),
+    )
+    formula = Formula(inputs=inputs, label=Variable(name="cost", centre=700, spread=100))
+    rows = Rows.of_encoded(formula, np.column_stack([age, smokes, np.eye(3)[ward]]), label=cost)
+    effects = solve("linear", [rows[:11], rows[11:]])[1].effects
+
+    design = np.column_stack([np.ones(30), age, smokes, ward == 1, ward == 2])
+    estimates, squares, *_ = np.linalg.lstsq(design, cost)
+    errors = np.sqrt(np.linalg.inv(design.T @ design).diagonal() * squares / 25)
+    p_values = 2 * stats.t.sf(abs(estimates / errors), 25)
+    expected = [estimates, errors, *stats.t.interval(0.95, 25, estimates, errors), p_values]
+    found = [(each.estimate, each.standard_error, each.low, each.high, each.p_value) for each in effects]
+    np.testing.assert_allclose(np.transpose(found), expected, rtol=1e-4, atol=1e-9)
+    assert [each.kind for each in effects] == ["intercept", "slope", "level", "level", "level"]
+    assert [usual_step(spread) for spread in (0.31, 0.32, 3.1, 3.2)] == [0.1, 1, 1, 10]
+
+
+def test_one_newton_step_solves_ridge_regression_from_anywhere():
+    random = np.random.default_rng(0)
+    design = random.normal(size=(12, 3))
+    labels = random.normal(size=12)
+    start = np.array([3.0, -5, 8])
+    penalty = np.diag([0, 2.0, 7])
+    residuals = labels - design @ start
+    step = newton_step(Derivatives(residuals @ residuals, design.T @ residuals, design.T @ design), start, penalty)
+
+    solver = np.linalg.solve(design.T @ design + penalty, design.T)
+    ridge = solver @ labels
+    squares = np.square(labels - design @ ridge).sum()
+    freedom = np.trace(design @ solver)
+    gain = residuals @ residuals + start @ penalty @ start - squares - ridge @ penalty @ ridge
+    np.testing.assert_allclose(start + step.change, ridge)
+    assert (step.deviance, step.freedom, step.gain) == pytest.approx((squares, freedom, gain))
+    assert step.residual_variance(12) == pytest.approx(squares / (12 - freedom))
+
+    allowance = np.array([4, 2, 1.0])
+    damped = (np.linalg.solve(step.hessian + np.diag(0.1 * 3**at / allowance**2), step.gradient) for at in range(20))
+    np.testing.assert_allclose(step.damped(allowance), next(each for each in damped if all(abs(each) <= 2 * allowance)))
+    np.testing.assert_array_equal(step.damped(10 * allowance), step.change)
+
+
+def test_risks_until_the_horizon_are_those_of_breslow_and_of_kaplan_and_meier():
+    formula = Formula(inputs=(Variable(name="a"),), label=Variable(name="days", centre=15.4), event=DIED)
+    rows = Rows.of_encoded(formula, np.zeros((6, 1)), label=[16, 4, 15, 9, 4, 9], event=[1, 1, 1, 0, 1, 1])
+    assert observed_risk(rows) == pytest.approx(1 - (4 / 6) * (3 / 4) * (1 / 2))
+
+    hazard_ratios = np.array([1, 2, 3, 5, 7, 11])
+    baseline = 2 / 29 + 1 / 20 + 1 / 4
+    predicted = predicted_risks(np.log([0.5, 4]), rows, np.log(hazard_ratios))
+    np.testing.assert_allclose(predicted, 1 - np.exp(-baseline * np.array([0.5, 4])))
+
+
+def test_the_sandwich_adds_the_scores_of_each_person_and_keeps_rows_without_an_id_apart():
+    clusters = clusters_of(Persons(np.array([7, UNKNOWN, 7, 2, UNKNOWN, 2, 7, 2])))
+    scores = np.random.default_rng(0).normal(size=(2, 8))
+    by_person = [scores[:, rows].sum(axis=1) for rows in ([0, 2, 6], [3, 5, 7], [1], [4])]
+    covariance = np.array([[2, -1], [-1, 3.0]])
+    expected = sum(np.outer(covariance @ score, covariance @ score) for score in by_person)
+    np.testing.assert_allclose(sandwich(covariance, score_products(scores, clusters)), expected)
+    assert clusters_of(Persons(np.arange(8))) is None
+
+    def correction(family: str) -> float:
+        return cluster_correction(4, 8, 6, is_least_squares=family == "quantity", is_cox=family == "survival")
+
+    assert list(map(correction, FAMILIES)) == pytest.approx([4 / 3, 4 / 3 * 7 / 6, 1])
+
+
+@pytest.mark.parametrize(
+    ("counts", "most", "knots", "median"),
+    [
+        ([1] * 100, 5, (4, 24, 49, 74, 94), 2),
+        ([1] * 30, 5, (4, 14, 24), 1),
+        ([1, 0, 9, 1, 60, 10], 5, (0, 3, 4, 5), 2),
+        ([3, 80, 1, 1, 1, 14], 3, (1, 5), 0),
+    ],
+    ids=["quantiles inside a margin", "ten rows apart", "all values if they are few", "ties"],
+)
+def test_knots_lie_at_quantiles_with_enough_rows_between_them(counts, most, knots, median):
+    assert knots_of(np.arange(len(counts), dtype=float), np.array(counts, float), most) == (knots, median)
+
+
+@pytest.mark.parametrize(("spread", "step"), [(19, 1), (20, 2), (50, 5)])
+def test_a_grid_has_round_steps_around_the_centre_and_counts_the_nearest_numbers(spread, step):
+    grid = grid_of(Variable(name="year", centre=20_000.4, spread=spread))
+    np.testing.assert_array_equal(grid[grid > 1_000], 20_000 + step * np.arange(-90, 91))
+    assert {0, 0.01, -0.015, 700, -700} <= set(grid)
+    counts = counts_on(grid, np.array([-1e9, 20_000 - 0.4 * step, 20_000 + 0.4 * step, 20_000 + 0.6 * step]))
+    assert dict(zip(grid[counts > 0], counts[counts > 0], strict=True)) == {-700: 1, 20_000: 2, 20_000 + step: 1}
+
+
+def test_the_weights_of_penalties_take_the_step_of_fellner_and_schall():
+    model = solve("additive", [rows_of(0, "quantity", 60)])[0]
+    penalties = Penalties(model)
+    weights = {"bends": 3.0, "slopes": 0.5}
+    bends, slopes = (penalties.matrix({name: name == wanted for name in weights}) for wanted in weights)
+    total = 3 * bends + 0.5 * slopes
+    covariance = np.linalg.inv(total + 2 * np.eye(len(total)))
+    coefficients = np.random.default_rng(0).normal(size=len(total))
+
+    def expected(weight: float, matrix) -> float:
+        freedom = weight * np.trace((np.linalg.pinv(total) - covariance) @ matrix)
+        return 1.7 * freedom / (coefficients @ matrix @ coefficients)
+
+    found = penalties.updated(weights, coefficients, covariance, variance=1.7)
+    assert found == pytest.approx({"bends": expected(3, bends), "slopes": expected(0.5, slopes)})
+    for factor, limit in ((0, 1e5), (1e6, 1e-2)):
+        assert set(penalties.updated(weights, factor * coefficients, covariance, 1.7).values()) == {limit}

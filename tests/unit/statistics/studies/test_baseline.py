@@ -169,3 +169,13 @@ def test_no_small_count_follows_from_the_weights_of_the_means(counts, means):
     has_hidden_mean = any(cell.mean is None and cell.rows != 0 for cell in lines[0])
     guesses = [*means, overall[0] if has_hidden_mean else overall]
     assert_nothing_follows(lines, tables, 10, lambda line, group: {"mean": guesses[group]})
+
+
+def test_pooled_moments_are_those_of_all_numbers_also_with_an_empty_group_and_a_single_number():
+    groups = [np.array([1.0, 4, 9, 30]), np.array([-7.0]), np.array([2.0, 3])]
+    moments = [Moments(len(group), group.mean(), group.var(ddof=1) if len(group) > 1 else 0) for group in groups]
+    joined = np.concatenate(groups)
+    empty = Moments(0, 0, 0)
+    assert Moments.pooled([*moments, empty]) == pytest.approx((7, joined.mean(), joined.var(ddof=1)))
+    assert Moments.pooled([moments[1], empty]) == (1, -7, 0)
+    assert Moments.pooled([empty]) == empty

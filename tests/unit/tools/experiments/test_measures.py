@@ -11,6 +11,7 @@ import pytest
 import fedbus
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import ACCURACY, named_measure
+from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.artifacts.task_type_names import NEXT_TOKEN
 from fedbus.tools.analysis.result_table import as_frame
 from fedbus.tools.experiments.comparison import MethodComparison
@@ -18,12 +19,14 @@ from fedbus.tools.experiments.measures import RunMeasure
 from fedbus.tools.experiments.results import SweepResults
 from fedbus.tools.experiments.results_text import text_table
 from fedbus.tools.experiments.run_scores import RunScores, comparable
-from fedbus.tools.experiments.scores import read_scores
+from fedbus.tools.experiments.scores import read_scores, scores_of
 from fedbus.tools.experiments.shown import choose_measure, for_rare_class
 from fedbus.tools.experiments.sides import Side
 from fedbus.tools.run_control.parsing import RunFileError
 from tests.conftest import SMALL_RUN
+from tests.support.builders import Stream, config, run_started
 from tests.unit.tools.experiments.made_up import results, scores
+from tests.vectors.view_case import evaluated
 
 
 @pytest.mark.parametrize(
@@ -172,3 +175,68 @@ def test_a_dimension_can_have_the_name_of_a_score():
 def test_a_tiny_mean_of_own_code_does_not_read_as_zero() -> None:
     delta = named_measure("target_delta")
     assert [delta.text(value) for value in (1e-5, -2.5e-4, 0, 0.25)] == ["1e-05", "-0.00025", "0.000", "0.250"]
+
+
+def scores_with_halves(*halves: tuple[float, float], **settings: float) -> RunScores:
+    """Return the scores of a run whose rounds, from 0 on, have these accuracies on the two halves."""
+    stream = Stream()
+    stream.add(run_started(config(rounds=5).model_copy(update=settings)))
+    scored = [
+        Halves(selection=Score(accuracy=one, loss=1), report=Score(accuracy=other, loss=1)) for one, other in halves
+    ]
+    for number, both in enumerate(halves):
+        changes = {"base_halves": scored[0], "updated_halves": scored[number]}
+        stream.add(evaluated(number, sum(both) / 2).model_copy(update=changes))
+    return scores_of(stream.events, {})
+
+
+def test_a_run_keeps_the_curves_of_both_halves_apart():
+    run = scores_with_halves((0.25, 0.75), (1, 0.5), (0.75, 1), stop_at=0.9)
+    curves = [each[Criterion()].tolist() for each in (run.curves, run.selection, run.reported)]
+    assert curves == [[0.5, 0.75, 0.875], [0.25, 1, 0.75], [0.75, 0.5, 1]]
+    assert (run.best_round, run.stops_by) == (1, {Criterion()})
+    assert not scores_with_halves((0.25, 0.75), stop_after=2).stops_by
+
+
+@pytest.mark.parametrize(
+    ("selection", "settings", "has_stalled"),
+    [
+        ((0.5, 0.5, 0.25), {"stop_after": 2}, True),
+        ((0.5, 0.75, 0.25), {"stop_after": 2}, False),
+        ((0.5, 0.5, 0.25), {"stop_after": 3}, False),
+        ((0.5, 0.5, 0.25), {"stop_after": 2, "rounds": 2}, False),
+    ],
+)
+def test_a_run_has_stalled_only_if_it_stopped_early_without_any_gain(selection, settings, has_stalled):
+    assert scores_with_halves(*((value, 1 - value) for value in selection), **settings).has_stalled == has_stalled
+
+
+@pytest.mark.parametrize(
+    ("name", "held_out", "points"),
+    [("final", 100, 1), ("final", 10_000, 0.5), ("best", 100, 2), ("recall", 100, 2.5), ("best-recall", 100, 5)],
+)
+def test_the_smallest_difference_to_look_for_is_one_example_of_those_that_count(
+    name: str, held_out: int, points: float
+):
+    def side(*values: float) -> Side:
+        runs = []
+        for value in values:
+            curves = dict.fromkeys([Criterion(), Criterion("recall")], np.full(4, value))
+            classes = {"e": 80, "q": 20, "absent": 0}
+            runs.append(replace(scores(1), curves=curves, reported=curves, classes=classes, held_out=held_out))
+        return Side("a", finished=dict(enumerate(runs)))
+
+    compared = MethodComparison(side(0.5, 0.6, 0.7), side(0.7, 0.6, 0.55), RunMeasure.parse(name))
+    assert compared.verdict.endswith(f" {points:.1f} points")
+
+
+def test_a_comparison_pairs_only_equal_seeds_and_only_on_the_same_test_examples():
+    first = Side("a", finished={3: scores(0.25), 1: scores(0.5), 7: scores(0.1)})
+    second = Side("b", finished={2: scores(0.1), 1: scores(0.75), 3: scores(0.125)})
+    compared = MethodComparison(first, second, baselines=(Side("central", finished={3: scores(0.875)}),))
+    assert compared.values() == [(1, 0.5, 0.75, 0.25), (3, 0.25, 0.125, -0.125)]
+    assert compared.central_values() == [(None,), (0.875,)]
+    for change in ({"held_out": 99}, {"task_type": NEXT_TOKEN}):
+        other = Side("b", finished={**second.finished, 3: replace(scores(0.5), **change)})
+        with pytest.raises(RunFileError):
+            MethodComparison(first, other).values()

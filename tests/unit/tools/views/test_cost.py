@@ -10,7 +10,9 @@ from fedbus.agents.core.schemas.run_config import SCAFFOLD, AsynchronousSpec, Qu
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.tools.views.cost import COST_EVENTS, Cost, RunCost
 from fedbus.tools.views.run import RunView
+from tests.support.builders import BASE_REF, Stream, config, planned, run_started
 from tests.unit.tools.simulation.test_simulate import events_of, shifted, simulated, small
+from tests.vectors.view_case import published
 
 
 def encoded(encoding):
@@ -59,3 +61,21 @@ def test_users_without_events_of_their_own_have_a_cost():
     run = simulated(small(), train=shifted, own_data=True)
     size = events_of(run, RoundPlanned)[0].base_model.size
     assert RunCost.of(run.bus.log).total.megabytes == 2 * 4 * 2 * size / 1e6
+
+
+def test_a_round_lasts_from_its_first_plan_to_its_first_model_and_pauses_do_not_count():
+    stream = Stream()
+    stream.add(run_started(config(rounds=3)))
+    for data, after_s in (
+        (planned(3, 2), 100),
+        (planned(9, 9), 1),
+        (published(1), 2),
+        (published(1), 100),
+        (planned(5, 2, round=2), 100),
+        (published(2), 7),
+        (published(3), 100),
+    ):
+        stream.add(data, after_s=after_s)
+    size = BASE_REF.size
+    totals = {0: Cost(), 1: Cost(2 * size, 3 * size, 3), 2: Cost(4 * size, 8 * size, 10)}
+    assert RunCost.of(stream.events).totals == totals

@@ -28,3 +28,5 @@ def test_pooling_weights_neighbours_by_their_rows_and_keeps_outcomes_apart():
     other = group(0, 10, 0.25, 1)
     groups = [*reversed(unchanged), group(1, 60, 0.25, 0.5), other, group(1, 20, 0.125, 0)]
     assert pooled_calibration(groups) == (other, group(1, 80, 17.5 / 80, 30 / 80), *unchanged)
+    many = pooled_calibration(group(0, 10, at / 32, 0) for at in range(30))
+    assert many == tuple(group(0, 30, at / 32, 0) for at in range(1, 30, 3))

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+import numpy as np
 import pytest
 
 from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
-from fedbus.agents.core.learning.scores import scores_of_counts
+from fedbus.agents.core.learning.scores import Tally, scores, scores_of_counts
 from tests.support.builders import ANY_REF
 
 BASE = scores_of_counts([[3, 1], [2, 2]], 0.5)
@@ -32,3 +35,21 @@ def test_an_invalid_confusion_matrix_is_rejected(confusion: tuple[tuple[int, ...
     wrong = details.base.model_copy(update={"confusion": confusion})
     with pytest.raises(ValueError, match="square"):
         scores_in(evaluated, details.model_copy(update={"base": wrong}))
+
+
+def test_each_model_gets_its_own_further_results_back() -> None:
+    random = np.random.default_rng(0)
+    labels = random.integers(0, 2, 30)
+    models = [
+        replace(
+            scores(random.normal(size=(30, 2)).astype(np.float32), labels).with_predictions([index] * 30),
+            backdoor=0.25 + index / 2,
+            unseen=Tally(9, 3 + index),
+            runtime="a library",
+        )
+        for index in (0, 1)
+    ]
+    restored = scores_in(evaluation_of("r", 2, "0" * 64, *models, ANY_REF), details_of(CLASSES, *models))
+    assert list(restored) == models
+    assert [model.report_counts for model in restored] == [model.report_counts for model in models]
+    assert restored[1].report_half == models[1].measures_of_halves[1]

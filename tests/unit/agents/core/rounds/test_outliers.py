@@ -31,6 +31,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.core.strategies.strategy import Vector
+from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from fedbus.tools.analysis.replay import replay_run
@@ -248,11 +249,18 @@ def test_equal_weights_with_clipping_limit_a_site_that_claims_many_examples() ->
     np.testing.assert_allclose(model - BASE, (19 - 1.5) / 20 * HONEST[0], atol=1e-6)
 
 
-@pytest.mark.parametrize(("users", "decision"), [(10, RoundClosed), (9, RoundFailed)])
-def test_one_impossible_update_fails_no_round_of_ten(users: int, decision: type) -> None:
+@pytest.mark.parametrize(
+    ("users", "error", "decision"),
+    [
+        (10, ImpossibleSumsError, RoundClosed),
+        (9, ImpossibleSumsError, RoundFailed),
+        (10, ObjectMissingError, RoundFailed),
+    ],
+)
+def test_one_impossible_update_fails_no_round_of_ten(users: int, error: type, decision: type) -> None:
     round_ = Round(config(users=users), [HONEST[0]] * users)
     aggregation = round_.read()
-    rejected = aggregation.rejection_of(aggregation.wanted()[0], ImpossibleSumsError("negative counts"))
+    rejected = aggregation.rejection_of(aggregation.wanted()[0], error("why"))
     aggregation.fold(round_.stream.add(rejected))
     assert isinstance(aggregation.decide(round_.stream.now), decision)
 
@@ -361,3 +369,23 @@ def test_a_stale_update_may_be_as_much_larger_as_its_learning_rate_was(task_roun
         user = f"u{index}"
         state.counted[user] = PendingUpdate(index, submitted(user, round=task_round if index == 19 else 5))
     assert state.outliers_by(dict.fromkeys(state.counted, 1.0) | {"u19": 8}) == outliers
+
+
+@pytest.mark.parametrize(
+    ("counts_trained", "own_examples", "outliers"), [(False, False, set()), (True, False, {"u19"}), (True, True, set())]
+)
+def test_a_large_user_who_stops_early_gets_the_limit_of_the_examples_that_were_trained(
+    counts_trained: bool, own_examples: bool, outliers: set[str]
+) -> None:
+    rule = replace(RULE, counts_trained=counts_trained)
+    state = RoundState(RUN, 1, QuorumSpec(), planned(20, 20), outlier_rule=rule)
+    for index in range(20):
+        update = submitted(f"u{index}", examples=200 if index == 19 else 2)
+        metrics = update.metrics.model_copy(update={"trained_images": 14, "own_examples": own_examples})
+        state.counted[update.user] = PendingUpdate(index, update.model_copy(update={"metrics": metrics}))
+    assert state.outliers_by(dict.fromkeys(state.counted, 1.0) | {"u19": 8}) == outliers
+
+
+def test_the_close_of_a_round_passes_its_usual_norm_on_in_units_of_the_learning_rate() -> None:
+    round_ = Round(config(users=20).model_copy(update={"outlier_factor": 2}), [HONEST[2]] * 20)
+    assert round_.read().decide(round_.stream.now).usual_norm == 3 / planned(20, 20).learning_rate

@@ -87,6 +87,7 @@ def test_the_deadline_closes_a_round_that_has_its_quorum_but_not_its_grace() -> 
     round_.fold(submitted("u0"))
     round_.fold(submitted("u1"))
     assert round_.decide(4.9) is None
+    assert round_.state.next_decision_at() == START + timedelta(seconds=5)
     closed = round_.decide(5)
     assert isinstance(closed, RoundClosed)
     assert closed.reason == "deadline"
@@ -409,3 +410,12 @@ def test_the_dispatcher_keeps_the_first_event_of_each_kind(
     progress.fold(first)
     progress.fold(first.model_copy(update=change))
     assert progress == RoundProgress(START, **{field: first})
+
+
+def test_a_repeated_event_does_not_make_later_updates_late() -> None:
+    round_ = Round(users=3, quorum=2)
+    for user in ("u0", "u1"):
+        round_.fold(submitted(user))
+    round_.state.fold(round_.stream.events[1])
+    round_.fold(round_.decide(0))
+    assert [*round_.state.accepted()] == ["u0", "u1"]

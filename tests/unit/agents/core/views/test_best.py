@@ -62,6 +62,8 @@ def test_the_headline_has_only_the_half_that_has_not_chosen_the_round() -> None:
     assert not is_chosen(scores[:2], has, has_ended=True, has_stop_rule=False)
     result = result_of(scores[1], scores[0], has, is_chosen=True)
     assert (result.score.accuracy, result.base.accuracy, result.examples) == (0.6, 0.4, 31)
+    unchosen = result_of(scores[1], scores[0], has, is_chosen=False)
+    assert (unchosen.score.accuracy, unchosen.base.accuracy, unchosen.examples) == (0.7, 0.45, 61)
     assert result.headline(scores[1].criterion, "rows") == "round 1, accuracy 60.0% on the test split"
 
 

@@ -71,6 +71,8 @@ def test_the_margins_follow_newcombe_for_shares_and_the_relative_error_for_losse
     [
         (LOSS, 1, 0.5, 100, "gain"),
         (LOSS, 0.5, 1, 100, "loss"),
+        (LOSS, 1, 0, 4, "unclear"),
+        (LOSS, 1, 0, 6, "gain"),
         (LOSS, -1, -5, 100, None),
         (ACCURACY, 0, 1, 0, None),
         (ACCURACY, 0, 4 / 1_000, 1_000, "unclear"),

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
+from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.views.model_choice import ModelChoice
-from tests.support.builders import planned
+from tests.support.builders import RUN, planned
 from tests.vectors.model_choices import CHOICES, DROPPED, EVE, EVE_AFTER_1, FAILED, REMOVABLE, Story
 from tests.vectors.view_case import published
 from tests.vectors.visitor_views import model_of
@@ -38,6 +40,7 @@ def test_only_parts_of_the_newest_model_can_be_taken_out(name):
     [
         (Story().rounds(0.7, 0.2, 0.8, 0.9), 4, [3, 1, 0]),
         (Story().rounds(0.7, 0.8).back_to(1).rounds(0.8, 0.8), 4, [3, 1, 0]),
+        (Story().rounds(0.7, 0.7).rounds(0.7, without=Removal(rounds=(2,), fallback=1)), 1, [0]),
         # Round 2 has the labels that round 4 has taken out.
         (Story().rounds(0.7, 0.7, 0.7).rounds(0.7, without=EVE_AFTER_1), 3, [1, 0]),
         (Story().rounds(0.7, 0.7).rounds(0.7, without=EVE_AFTER_1).rounds(0.7), 4, [3, 1, 0]),
@@ -63,6 +66,12 @@ def test_reading_all_events_a_second_time_changes_no_choice(name):
         (Story().rounds(0.7).then(FAILED), 1, {}),
         (Story().rounds(0.2).then(FAILED), 0, {1: "worse"}),
         (Story().rounds(0.7, 0.7).then(DROPPED).then(published(2)), 2, {}),
+        # A plan that comes after its round has failed does not take the pages back.
+        (Story().rounds(0.7).then(DROPPED, round=2).then(planned(1, 1, round=2), base_model=model_of(0)), 1, {}),
+        # A request that names no model is no choice of the operator.
+        (Story().rounds(0.2).then(RoundStarted(run=RUN, round=2)).rounds(None), 0, {1: "worse", 2: "unevaluated"}),
+        # A removal that has no model yet takes nothing from the pages.
+        (Story().rounds(None).then(planned(1, 1, round=2), base_model=model_of(1), without=EVE).scored(1, 0.7), 1, {}),
         # A late score of an older model does not raise the bar for later ones.
         (Story().rounds(None, 0.6).scored(1, 1).rounds(0.6), 3, {}),
         # The operator's model has no score, so the base model sets the bar.
@@ -84,6 +93,13 @@ def test_a_trained_model_counts_the_examples_of_its_ancestors_only():
         story.then(published(number), model=model_of(number), examples=examples)
     models = choice_after(story).models
     assert [(model.parent, model.answers) for model in models.values()] == [(0, 0), (0, 3), (1, 8), (1, 14)]
+
+
+def test_a_solved_head_states_its_own_total_and_keeps_its_sums():
+    head = HeadCounts(answers=7, trusted=0, doubted=0, first_removable=1)
+    story = Story().rounds(None).then(published(2), head=head, server_state=model_of(9))
+    solved = choice_after(story).models[2]
+    assert (solved.answers, solved.sums) == (7, model_of(9))
 
 
 def test_pages_get_a_model_from_elsewhere_if_a_round_starts_from_it():
