@@ -21,8 +21,8 @@ _KEY = re.compile(r"^\W*image[ _-]?1[\s\"'*]*[:=]", re.IGNORECASE)
 _INTRODUCTION = re.compile(
     r"^(?:i see|the (?:class|label|answer) is|(?:this is |it is )?an? (?:photo|picture|image) of)\b", re.IGNORECASE
 )
-_UNFINISHED = re.compile(r'\{|\[\s*"|<think>')
-"""The start of JSON that could not be read, or of reasoning without an end."""
+_UNFINISHED = re.compile(r'\{|\[\s*"')
+"""The start of JSON that could not be read."""
 
 
 @dataclass(frozen=True)
@@ -149,12 +149,13 @@ def _read_choice(choice: _Choice, reasoning_tokens: int, images: int, prompt: Pr
     if choice.message.refusal or choice.finish_reason == "content_filter":
         return Reply(None, "refused")
     text = choice.message.content or ""
+    answer = _after_reasoning(text)
     try:
-        return Reply(tuple(prompt.read(text, images)), "")
+        return Reply(tuple(prompt.read(answer, images)), "")
     except MalformedReply as error:
         is_cut = choice.finish_reason == "length"
         is_reasoning = is_cut and _is_reasoning(text, reasoning_tokens)
-        raw_label = _label_in_text(text) if images == 1 and not is_reasoning else ""
+        raw_label = _label_in_text(answer) if images == 1 and not is_reasoning else ""
         # A text that was cut after "apple" might have gone on with "pie".
         if raw_label and not (is_cut and prompt.is_class(raw_label)):
             return Reply((raw_label,), "", not_json=True)
@@ -190,14 +191,19 @@ def _is_reasoning(text: str, reasoning_tokens: int) -> bool:
     return reasoning_tokens > 0 or not text.strip() or ("<think>" in text and "</think>" not in text)
 
 
+def _after_reasoning(text: str) -> str:
+    """Return the text after a model's reasoning, which may have drafts of the JSON. Unfinished reasoning has none."""
+    _, _, answer = text.rpartition("</think>")
+    return "" if "<think>" in answer else answer
+
+
 def _label_in_text(text: str) -> str:
     """Return the label in a plain reply about one image, such as ``Image_1: Pineapple``, or an empty text.
 
     Only the words that introduce a label are removed. A class that a longer text mentions may be in the background, or
     the first of a list that the model repeats, so it is not picked out.
     """
-    _, _, raw_label = text.rpartition("</think>")
-    if _UNFINISHED.search(raw_label):
+    if _UNFINISHED.search(text):
         return ""
-    raw_label = _KEY.sub("", raw_label).strip()
+    raw_label = _KEY.sub("", text).strip()
     return _INTRODUCTION.sub("", raw_label).strip()
