@@ -11,11 +11,10 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
-from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError, TableError
 from fedbus.data.formats.arrays import array_format
@@ -23,10 +22,10 @@ from fedbus.data.formats.part_names import TRAIN, WHOLE, part_name
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.preparing.named_arrays import arranged
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.tables.column_arrays import join_columns
+from fedbus.data.tables.column_arrays import join_columns, object_column
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.days import days_as_dates
-from fedbus.data.tables.notation import Decimal, Notation, find_notation
+from fedbus.data.tables.days import with_month_first
+from fedbus.data.tables.notation import Decimal, Notation, find_notation, with_decimal_point
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.value_labels import ValueLabels
 from fedbus.data.wording import some_of
@@ -97,6 +96,8 @@ def join_tables(source: str, tables: Mapping[str, Table], options: SourceOptions
         numbered=first.numbered,
         nominal=first.nominal,
         commas=all(table.commas for table in tables.values()),
+        decimal=first.decimal if all(table.decimal == first.decimal for table in others) else None,
+        day_first=first.day_first if all(table.day_first == first.day_first for table in others) else None,
         notes=tuple(notes),
         doubts=tuple(
             doubt._replace(message=f"{name}: {doubt.message}")
@@ -150,7 +151,7 @@ def _without_part(name: str, part: str) -> str:
 
 
 def _in_one_notation(tables: Mapping[str, Table], decimal: Decimal | None, day_first: bool | None) -> dict[str, Table]:
-    """Parse the numbers and dates of each table separately if their notations differ. Otherwise, change nothing.
+    """Write the numbers and dates of all tables in one notation if theirs differ. Otherwise, change nothing.
 
     Notations can differ between clinics in several countries. Raises QuestionError if the cells allow several.
     """
@@ -161,21 +162,33 @@ def _in_one_notation(tables: Mapping[str, Table], decimal: Decimal | None, day_f
     if len(set(notations.values())) <= 1:
         # The cells of all tables together settle what is unclear in one of them.
         return dict(tables)
-    typed = {}
+    common = Notation(decimal or ".", bool(day_first))
+    rewritten = {}
     for name, table in tables.items():
         # The other tables disagree, so they cannot settle an unclear notation. Searching again raises the QuestionError
         # that was suppressed above.
-        notation = notations.get(name) or find_notation(table, table.columns)
-        typed[name] = table.with_columns(_typed(table, notation))
-    return typed
+        own = notations.get(name) or find_notation(table, table.columns, decimal=decimal, day_first=day_first)
+        rewritten[name] = replace(_rewritten(table, own, common), decimal=common.decimal, day_first=common.day_first)
+    return rewritten
 
 
-def _typed(table: Table, notation: Notation) -> dict[str, NDArray[Any]]:
-    """Return the columns of a table, with numbers and dates parsed in its own notation."""
-    columns = dict(table.columns)
-    for name, content in Contents(table, notation).items():
-        if content.kind == "number":
-            columns[name] = content.numbers
-        elif content.kind == "date":
-            columns[name] = days_as_dates(content.numbers)
-    return columns
+def _rewritten(table: Table, own: Notation, common: Notation) -> Table:
+    """Return a table with decimal points and the month first, where its own notation is not the common one.
+
+    The cells stay texts, because units, bounds, typos and two-digit years can only be judged in the whole column.
+    """
+
+    @cache
+    def rewrite(text: str) -> str:
+        if own.decimal != common.decimal:
+            text = with_decimal_point(text)
+        return with_month_first(text) if own.day_first != common.day_first else text
+
+    if own == common:
+        return table
+    texts = {
+        name: object_column([rewrite(cell) if isinstance(cell, str) else cell for cell in column.tolist()])
+        for name, column in table.columns.items()
+        if column.dtype == object and name not in table.value_labels
+    }
+    return table.with_columns({**table.columns, **texts})

@@ -189,6 +189,14 @@ def find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool:
     )
 
 
+def with_month_first(text: str) -> str:
+    """Return 05/13/24 for 13/05/24. Dates that are read alike in both orders, and other texts, stay as they are."""
+    match = _DATE.fullmatch(text.strip())
+    if match is None or _date_format(match[0], day_first=True) == _date_format(match[0], day_first=False):
+        return text
+    return f"{match['second']}{match['sign']}{match['first']}{match[0][match.end('second') :]}"
+
+
 def _day_and_month(cell: Any) -> tuple[int, int] | None:
     """Return the first two numbers of a date whose order may be in doubt, unlike 31.05.2024, May 31 or 2024-05-31."""
     match = _DATE.fullmatch(cell) if isinstance(cell, str) else None

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import QuestionError
 from fedbus.data.tables.days import find_day_first
-from fedbus.data.tables.marks import NONE
+from fedbus.data.tables.marks import NONE, without_bound
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import quoted
 
@@ -27,6 +27,7 @@ _STRAY_SHARE = 0.05
 """A decimal sign that a smaller share of a column's cells shows may be a typing error."""
 _CURRENCY = r"(?:[€$£¥]|EUR|USD|GBP|CHF)"
 _BLANKS = " \u00a0\u2009\u202f"
+_OTHER_SIGNS = str.maketrans(".,", ",.")
 _AMBIGUOUS_NUMBER = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
 _MAX_UNITS = 5
 """Maximum number of units in a column. With more of them, the cells are codes such as the seats 12A and 14F."""
@@ -112,6 +113,15 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
     # Models compute in float32, where larger numbers would be infinite.
     numbers[~(np.abs(numbers) <= np.finfo(np.float32).max)] = np.nan
     return numbers
+
+
+def with_decimal_point(text: str) -> str:
+    """Return `<1,234.5 kg` for `<1.234,5 kg`. A text that is no number with a decimal comma stays as it is."""
+    amount = without_bound(text.strip())
+    number = str(_bare(amount, unit_of(amount)))
+    if not _NUMBERS[","].fullmatch(_signed(number, whole=True)):
+        return text
+    return text.replace(number, number.translate(_OTHER_SIGNS))
 
 
 def _as_float(value: Any) -> float | None:

@@ -87,6 +87,34 @@ def test_a_folder_of_tables_has_the_rows_of_each_user(tmp_path: Path) -> None:
         prepared(folder, tmp_path)
 
 
+@pytest.mark.parametrize(
+    ("french", "american", "in_oslo"),
+    [
+        ("1.234|2,5|(3,5)|4|5,25", "1,234|2.5|(3.5)|4|5.25", "1.234|7.5|8|9"),
+        ("1,5|2,5|3,5|4,5|<0,5", "1.5|2.5|3.5|4.5|<0.5", "6.5|7.5|8.5"),
+        ("1,5|2,5|3,5|4,5|k.A.|5..5", "1.5|2.5|3.5|4.5|k.A.|5..5", "6.5|7.5|8.5"),
+        ("1,5 kg|2,5 kg|3,5 kg", "1.5 kg|2.5 kg|3.5 kg", "1.250 kg|7.5 kg|8.5 kg"),
+        ("1,5 kg|2,5 kg|3,5 kg", "1.5 kg|2.5 kg|3.5 kg", "1250 g|7500 g|8500 g"),
+        ("13/05/45|01/02/55|03.04.72|05/06/81 14:30", "05/13/45|02/01/55|03.04.72|06/05/81 14:30", "05/14/46|01/02/98"),
+    ],
+    ids=["numbers", "a bound", "a typo", "one unit", "two units", "two-digit years"],
+)
+def test_a_folder_has_the_same_values_and_notes_if_its_files_have_different_notations(
+    french: str, american: str, in_oslo: str, tmp_path: Path
+) -> None:
+    def write(name: str, cells: str, sign: str) -> None:
+        rows = (f"{cell};2{row}{sign}5;{'ab'[row % 2]}\n" for row, cell in enumerate(cells.split("|")))
+        (tmp_path / name).write_text("x;bmi;label\n" + "".join(rows))
+
+    write("oslo.csv", in_oslo, ".")
+    results = []
+    for cells, sign in ((french, ","), (american, ".")):
+        write("lyon.csv", cells, sign)
+        found = prepared(tmp_path, tmp_path)
+        results.append((found.users.values.tolist(), found.notes))
+    assert results[0] == results[1]
+
+
 def test_files_for_training_and_evaluation_are_no_users(tmp_path: Path) -> None:
     for name in ("train", "test"):
         (tmp_path / f"{name}.csv").write_text("a,label\n1,x\n2,y\n")
