@@ -16,9 +16,9 @@ from PIL import Image
 
 from fedbus.artifacts.model_input import read_model_input
 from fedbus.data.errors import ImageFileError, PreparationError
-from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
 from fedbus.data.images import decoding as image_files
-from fedbus.data.images.decoding import open_upright, read_image, read_levels
+from fedbus.data.images.decoding import GreyLevels, open_upright, placement, read_image, read_levels
 from fedbus.data.images.recognising import image_suffixes
 from tests.unit.data.pictures import picture, save
 
@@ -45,6 +45,53 @@ def test_an_image_is_resized_as_a_whole_and_the_centre_cropped(tmp_path: Path) -
     image.paste("white", (10, 5, 30, 15))
     found = read_image(save(image, tmp_path / "a.png"), GREY, Resizing(0, whole=(32, 32)))
     assert (found == 255).all()
+
+
+@pytest.mark.parametrize(
+    ("resizing", "size", "corner"),
+    [
+        (Resizing(), (16, 16), (0, 0)),
+        (Resizing(whole=(20, 27)), (27, 20), (5, 2)),
+        (Resizing(shortest_edge=19), (31, 19), (7, 1)),
+        (Resizing(shortest_edge=19, rounded="crop"), (31, 19), (8, 2)),
+        (Resizing(shortest_edge=19, rounded="edge"), (32, 19), (8, 1)),
+    ],
+)
+def test_each_library_gets_exactly_its_own_pixels(
+    resizing: Resizing, size: tuple[int, int], corner: tuple[int, int], tmp_path: Path
+) -> None:
+    image = Image.fromarray(np.random.default_rng(0).integers(0, 256, (30, 50, 3), np.uint8))
+    assert placement(image.size, RGB, resizing) == (size, corner)
+    left, top = corner
+    expected = np.asarray(image.resize(size, Image.Resampling.BILINEAR))[top : top + 16, left : left + 16]
+    assert np.array_equal(read_image(save(image, tmp_path / "a.png"), RGB, resizing), expected)
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "black", "white"),
+    [
+        ((0, 9, True), (3, 100, True), 0, 255),
+        ((5, 4095, True), (7, 9, True), 0, 4095),
+        ((5, 9, True), (7, 4096, True), 0, 8191),
+        ((5, 900, True), (-1, 9, True), -1, 900),
+        ((5, 900, True), (7, 9, False), 5, 900),
+        ((7, 7, False), (7, 7, True), 0, 7),
+        ((-3, -3, True), (-3, -3, True), -3, 1),
+    ],
+)
+def test_the_range_of_deep_images_clips_none_of_them(one: Any, other: Any, black: float, white: float) -> None:
+    assert GreyLevels(*one).merge(GreyLevels(*other)).range() == GreyRange(black=black, white=white)
+
+
+def test_every_row_of_a_deep_image_is_scaled_to_the_given_range(tmp_path: Path) -> None:
+    values = np.random.default_rng(0).integers(-300, 900, (300, 300)).astype(np.float32)
+    expected = np.clip(np.rint((values + 100) / 3), 0, 255)
+    values[299, :3], expected[299, :3] = (np.nan, 3e38, -3e38), 0
+    path = save(Image.fromarray(values), tmp_path / "a.tif")
+    found = read_image(
+        path, ImageFormat(size=300, channels=1), PLAIN, grey_range=lambda: GreyRange(black=-100, white=665)
+    )
+    assert np.array_equal(found[..., 0], expected)
 
 
 @pytest.mark.parametrize("mode", ["1", "L", "LA", "P", "RGB", "RGBA", "CMYK", "YCbCr", "I;16", "F"])

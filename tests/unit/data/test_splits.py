@@ -9,9 +9,13 @@ import fedbus
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Related, groups_of
+from fedbus.data.formats.table_files import read_table
 from fedbus.data.owner_groups import counts_of, folds_of
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.splits import Splitter
+from fedbus.data.tables.content import Contents
+from fedbus.data.tables.notation import Notation
+from fedbus.data.tables.origin import Origin
 from fedbus.tools.run_control.data_defaults import users_in, without_held_out
 from fedbus.tools.run_control.data_preparation import prepare_data
 from tests.unit.data.pictures import picture, save
@@ -234,3 +238,50 @@ def test_copies_stay_on_one_side_and_skew_no_class(copies, seed):
 def test_small_classes_are_held_out_in_proportion(seed):
     _, held_out, _ = split([(None, "fine", 2375), (None, "fraud", 50), (None, "theft", 75)], seed=seed)
     assert Counter(label for _, label in held_out) == {"fine": 475, "fraud": 10, "theft": 15}
+
+
+def latest(share, column, owners, labels, origin=None):
+    """Return the held-out examples in their order."""
+    training, held_out = Splitter(share, latest=column).indices(owners, labels, origin)
+    assert sorted(training + held_out) == list(range(len(labels)))
+    return sorted(held_out)
+
+
+@pytest.mark.parametrize(("share", "first_day"), [(0.01, 9), (0.2, 9), (0.3, 5), (0.5, 5), (0.6, 2), (0.99, 2)])
+def test_the_latest_examples_are_cut_off_between_two_times_and_undated_ones_train(share, first_day, tmp_path):
+    days = [30, 5, 1, 9, None, 5, 2, 1, 5, 2, 2]
+    path = tmp_path / "t.csv"
+    path.write_text("Seen,a\n" + "".join(f"2024-05-{day:02},7\n" if day else ",7\n" for day in days))
+    # The first row is no example.
+    origin = Origin(Contents(read_table(path), Notation()), np.arange(1, 11))
+    late = [index for index, day in enumerate(days[1:]) if day and day >= first_day]
+    assert latest(share, "seen", [None] * 10, ["x"] * 10, origin) == late
+    with pytest.raises(PreparationError, match="the same a"):
+        latest(share, "a", [None] * 10, ["x"] * 10, origin)
+
+
+@pytest.mark.parametrize(
+    ("owners", "labels", "late"),
+    [
+        ("............", "xyxyxyxyxyxy", [9, 10, 11]),
+        ("............", "xxxxxxxxyyyy", [6, 7, 11]),
+        ("............", "xxxyyyxxxyyy", [9, 10, 11]),
+        ("aaaabbbbbbbb", "xyxyxyxyxyxy", [3, 10, 11]),
+        ("aaaaaaaabbbb", "xxxxyyyyxxxx", [3, 7, 11]),
+    ],
+)
+def test_the_latest_rows_are_those_of_each_user_and_of_each_sorted_class(owners, labels, late):
+    assert latest(0.25, "row", [None if owner == "." else owner for owner in owners], labels) == late
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_no_example_is_lost_or_repeated_and_no_group_is_divided(seed):
+    chance = np.random.default_rng(seed)
+    count, share = int(chance.integers(150, 300)), chance.uniform(0.1, 0.5)
+    labels = chance.choice(["a", "b", "c", None], count, p=[0.6, 0.2, 0.1, 0.1]).tolist()
+    groups = groups_of(chance.integers(0, [count // 3, count, 50 * count][seed % 3], count).tolist())
+    training, held_out = Splitter(share, seed).indices([None] * count, labels, None, lambda: Related(groups))
+    assert sorted(training + held_out) == list(range(count))
+    assert {*groups[training]}.isdisjoint(groups[held_out])
+    assert len(held_out) / count == pytest.approx(share, abs=0.04)
+    assert {labels[index] for index in training} & {labels[index] for index in held_out} >= {*"abc"}

@@ -12,7 +12,9 @@ from fedbus.data.encodings import is_text
 from fedbus.data.errors import PreparationError, TextError
 from fedbus.data.examples import with_classes, write_examples
 from fedbus.data.formats.text_files import read_texts
-from fedbus.data.preparing.text_windows import hold_out_ends, windows
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.text_windows import hold_out_ends, split_windows, windows
+from fedbus.data.splits import Splitter
 from fedbus.data.tokens import BYTES, open_tokenizer
 
 PLAY = "A play\n\nROMEO:\nIs the day so young?\n\nBENVOLIO:\nBut new struck nine.\n\nROMEO:\nAy me!\n"
@@ -26,6 +28,19 @@ def test_a_window_is_labelled_with_the_token_that_follows_it(tmp_path: Path) -> 
     assert [entry.user for entry in found.entries] == ["al", "al", "al", None]
     write_examples(tmp_path, with_classes([found])[0], name="n", licence="l")
     assert load_dataset(tmp_path).labels.tolist() == list(b"dfh4")
+
+
+def test_the_latest_windows_of_each_user_share_no_token_with_the_training() -> None:
+    texts = dict.fromkeys("uvwxyz", "abcdefghijklmnop")
+    options = SourceOptions(tokens=2, stride=3)
+    parts = split_windows([texts], options, Splitter(0.25, latest="row"))
+    for part, expected in zip(parts, (["ab", "de", "gh", "jk"], ["mn"]), strict=True):
+        found = [
+            (entry.user, bytes(row.tolist()).decode()) for entry, row in zip(part.entries, part.values, strict=True)
+        ]
+        assert found == [(user, window) for user in texts for window in expected]
+    with pytest.raises(TextError, match="no column"):
+        split_windows([texts], options, Splitter(0.25, latest="day"))
 
 
 def test_every_byte_has_a_unique_printable_name() -> None:

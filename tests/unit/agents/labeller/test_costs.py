@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import math
 from typing import Literal
 
 import numpy as np
@@ -7,7 +8,16 @@ import pytest
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.cache_keys import open_raw_labels
-from fedbus.agents.labeller.costs import NO_COST, UNKNOWN_MODEL, dollars, estimate, image_tokens, read_models
+from fedbus.agents.labeller.costs import (
+    NO_COST,
+    UNKNOWN_MODEL,
+    Estimate,
+    ModelFacts,
+    dollars,
+    estimate,
+    image_tokens,
+    read_models,
+)
 from fedbus.agents.labeller.openai_provider import estimate_new
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings
@@ -15,6 +25,7 @@ from tests.unit.agents.labeller.conftest import CLASSES, images
 
 GPT_4O = read_models().facts("gpt-4o")
 LUNA = read_models().facts("gpt-6-luna")
+PRICED = ModelFacts(input=2, output=7, cache_read=0.5, cache_write=3, image_base=11, image_patch=1.5)
 
 
 @pytest.mark.parametrize(
@@ -26,6 +37,8 @@ LUNA = read_models().facts("gpt-6-luna")
         (1024, 1024, 85 + 4 * 170),
         (2048, 4096, 85 + 6 * 170),
         (4096, 8192, 85 + 6 * 170),
+        (600, 6000, 85 + 4 * 170),
+        (6000, 600, 85 + 4 * 170),
     ],
 )
 def test_high_detail_counts_tiles_of_the_shrunk_image(height: int, width: int, tokens: int):
@@ -59,6 +72,53 @@ def test_an_estimate_is_an_upper_bound():
     assert total.prompt_tokens > 11 * 85 + text / 4
     assert total.completion_tokens > 11 * len('"image_1":"I don\'t know",') / 4
     assert total.cost == GPT_4O.cost(total.prompt_tokens, total.completion_tokens)
+
+
+@pytest.mark.parametrize(("count", "requests", "writes"), [(3, 1, 1), (11, 3, 2), (23, 5, 2)])
+def test_an_estimate_counts_the_text_for_each_request_and_the_pixels_for_each_image(
+    count: int, requests: int, writes: int
+):
+    prompt = Prompt(tuple(f"class {index}" for index in range(1000)))
+    text = math.ceil(len(prompt.system + prompt.schema_text(min(count, 5))) / 3) + 24
+    # At low detail, the image is shrunk to 128 x 512 pixels.
+    pixels = count * (11 + 1.5 * 4 * 16 + 12)
+    replies = count * prompt.reply_tokens + requests * 12
+    found = estimate(count, np.zeros((256, 1024, 3), np.uint8), prompt, PRICED, 5, cache_writes=2)
+    cost = 3 * (requests * text + pixels) + 7 * replies
+    cost_with_cache = 3 * writes * text + 0.5 * (requests - writes) * text + 2 * pixels + 7 * replies
+    costs = pytest.approx(cost / 1e6), pytest.approx(cost_with_cache / 1e6)
+    assert found == Estimate(count, requests, requests * text + pixels, replies, *costs)
+
+
+@pytest.mark.parametrize(("classes", "cache_writes"), [(100, 1), (1000, None)], ids=["short prompt", "no breakpoint"])
+def test_an_estimate_expects_no_saving_that_is_not_sure(classes: int, cache_writes: int | None):
+    prompt = Prompt(tuple(f"class {index}" for index in range(classes)))
+    found = estimate(20, np.zeros((28, 28, 3), np.uint8), prompt, PRICED, 5, cache_writes=cache_writes)
+    assert found.cost_with_cache == found.cost
+
+
+def test_estimates_add_up():
+    assert Estimate(9, 2, 700, 50, 0.5, 0.25) + Estimate(4, 1, 300, 20, 3, 1) == Estimate(13, 3, 1000, 70, 3.5, 1.25)
+    assert Estimate(1, 1, 1, 1, None, None) + NO_COST == Estimate(1, 1, 1, 1, None, None)
+
+
+def test_the_reply_gets_the_tokens_that_the_money_pays_for_after_the_prompt():
+    tokens = PRICED.completion_tokens(0.01, 2_000)
+    assert PRICED.cost(2_000, tokens) <= 0.01 < PRICED.cost(2_000, tokens + 1)
+
+
+@pytest.mark.parametrize(
+    ("prices", "cost"),
+    [
+        ({"input": 2, "output": 7}, 1_000 * 2 + 2_000 * 2.5 + 10 * 7),
+        ({"input": 2, "output": 7, "cache_read": 0, "cache_write": 1}, 2_000 * 2 + 10 * 7),
+        ({"input": 2}, None),
+        ({"output": 7}, None),
+    ],
+)
+def test_missing_prices_never_make_a_request_cheaper(prices: dict[str, float], cost: float | None):
+    found = ModelFacts(**prices).cost(3_000, 10, cached=1_000, written=9_000)
+    assert found == (cost and pytest.approx(cost / 1e6))
 
 
 def test_larger_requests_repeat_the_prompt_less_often():

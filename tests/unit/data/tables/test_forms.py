@@ -265,3 +265,57 @@ def test_an_empty_list_is_a_missing_value_and_keeps_its_row(tmp_path: Path) -> N
     columns = read_table(path).columns
     assert np.isnan(columns["left"]).all(axis=1).tolist() == [False, False, True, False, False, False]
     assert columns["right"][:, 0].tolist() == [0.5, 1.5, 2.5, 3.5, 4.5, 5.5]
+
+
+def visits(count: int) -> list[str]:
+    return [f"p{row},{('hip', 'knee')[row % 2]},{row % 4 + 1}" for row in range(count)]
+
+
+@pytest.mark.parametrize(
+    ("rows", "skipped", "has_doubt"),
+    [
+        ([*visits(8), "Total:,,20"], [8], False),
+        ([*visits(8), "Total,,99", *visits(2)], [8], False),
+        ([*visits(8), "Total,,20", *visits(3)], [], False),
+        ([*visits(2), "Total,,3"], [2], False),
+        ([*visits(1), "Total,,1"], [], False),
+        ([*visits(8), "p8,total,20"], [8], False),
+        ([*visits(8), "p8,total,21"], [8], True),
+        (["p0,total,1", *visits(8), "p8,total,21"], [], False),
+        ([*visits(8), "p8,total hip,2"], [], False),
+        ([*visits(19), ",,46"], [], True),
+        ([*visits(19), ",,47"], [], False),
+        ([*visits(18), ",,43"], [], False),
+        ([*visits(19), "Mean:,,2"], [], True),
+        ([*visits(19), "p19,median,2"], [], False),
+        ([*(f"p{row},hip,{int(row < 2)}" for row in range(19)), "p19,hip,2"], [], False),
+        ([*visits(3), "who,kind,days", ",,", "who,kind,3", ",,3", "p7,,"], [3, 4], False),
+    ],
+)
+def test_only_totals_headers_and_empty_rows_are_skipped(
+    rows: list[str], skipped: list[int], has_doubt: bool, tmp_path: Path
+) -> None:
+    table = read("\n".join(["who,kind,days", *rows]), tmp_path / "a.csv")
+    assert list(table.row_numbers) == [row + 2 for row in range(len(rows)) if row not in skipped]
+    assert bool(table.doubts) is has_doubt
+
+
+@pytest.mark.parametrize(
+    ("length", "first", "shape"),
+    [
+        (64, 0, (8, 8)),
+        (64, 255, (8, 8)),
+        (64, 256, (64,)),
+        (64, -1, (64,)),
+        (64, 0.5, (64,)),
+        (49, 0, (49,)),
+        (65, 0, (65,)),
+    ],
+)
+def test_a_list_becomes_an_image_only_if_no_number_changes(
+    length: int, first: float, shape: tuple[int, ...], tmp_path: Path
+) -> None:
+    lists = [[first, *range(row + 1, row + length)] for row in range(3)]
+    rows = [[" ".join(map(str, numbers)), "x"] for numbers in lists]
+    found = read(text(rows, names=["values", "label"]), tmp_path / "a.csv").columns["values"]
+    assert (found.shape[1:], found.reshape(3, -1).tolist()) == (shape, lists)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import random
 import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -211,6 +212,147 @@ async def test_a_stale_copy_undoes_no_later_correction(next_run: NextRun) -> Non
     save(labels, still_open)
     assert next_run() == {0: "leek", 1: "apple", 2: "pear"}
     assert "1 of your later labels" in next_run.notes
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_the_last_label_wins_in_any_order_of_page_spreadsheet_and_runs(next_run: NextRun, seed: int) -> None:
+    chance = random.Random(seed)
+    labels = await listed(PHOTOS[:3])
+    given: dict[int, str | None] = {}
+    still_open = rows_of(labels)
+    for step in range(2, 22):
+        number = chance.randrange(3)
+        row = still_open[number]
+        match chance.choice(["page", "spreadsheet", "spreadsheet", "reopen", "run"]):
+            case "page":
+                given[number] = chance.choice([*CLASSES, None])
+                correct_on_page(labels, PHOTOS[number], given[number])
+            case "spreadsheet":
+                new = [name for name in (*CLASSES, "") if name not in (row["label"], row["label_before"])]
+                given[number] = row["label"] = chance.choice(new)
+                save(labels, still_open)
+            case "reopen":
+                still_open = rows_of(labels)
+            case "run":
+                await listed(PHOTOS[:3], run=step)
+        assert next_run(PHOTOS[:3]) == {number: label for number, label in given.items() if label}
+        shown = [(given[n], "person") if given.get(n) else (CLASSES[n], "labeller") for n in range(3)]
+        assert [(row["label"], row["given_by"]) for row in rows_of(labels)] == shown
+
+
+@pytest.mark.parametrize(("photos", "most"), [(4, 3), (10, 5)])
+async def test_up_to_three_or_half_of_the_labels_can_be_emptied_at_once(
+    next_run: NextRun, photos: int, most: int
+) -> None:
+    shown = random_photos(photos)
+    labels = await listed(shown)
+    save(labels, [{**row, "given_by": "Person"} for row in rows_of(labels)])
+    confirmed = next_run(shown)
+    rows = rows_of(labels)
+    save(labels, [{**row, "label": ""} for row in rows[: most + 1]] + rows[most + 1 :])
+    with pytest.raises(LabelListError, match="emptied"):
+        next_run(shown)
+    save(labels, [{**row, "label": ""} for row in rows[:most]] + rows[most:])
+    assert next_run(shown) == {number: confirmed[number] for number in range(most, photos)}
+
+
+async def test_a_row_without_an_id_is_an_edit_only_if_its_label_has_changed(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    for number in (0, 1, 2):
+        correct_on_page(labels, PHOTOS[number], "pear")
+    labels.path.write_text("file,label,label_before\ntrain/00.jpg,apple,apple\ntrain/03.jpg,leek,apple\n")
+    assert next_run() == {0: "pear", 1: "pear", 2: "pear", 3: "leek"}
+    labels.path.write_text("file,label\ntrain/02.jpg,leek\ntrain/04.jpg,pear\n")
+    assert next_run() == {0: "pear", 1: "pear", 2: "leek", 3: "leek"}
+
+
+async def test_a_number_that_fits_two_classes_is_not_guessed(next_run: NextRun) -> None:
+    classes = ("1.5", "1.50", "2.5")
+    labels = await listed(PHOTOS, classes)
+    edit(labels, 0, "2,5")
+    assert next_run(PHOTOS, classes) == {0: "2.5"}
+    edit(labels, 2, "1,500")
+    with pytest.raises(LabelListError, match=r"1\.5.*1\.50"):
+        next_run(PHOTOS, classes)
+
+
+async def test_a_save_between_reading_and_writing_is_not_overwritten(next_run: NextRun) -> None:
+    labels = await listed(PHOTOS)
+    with labels.opened() as store:
+        read = labels.take_in_edits(store, print)
+        store.correct(photo_id(PHOTOS[0].pixels), "leek")
+        edit(labels, 1, "apple")
+        labels.write_file(store, read, print)
+    assert next_run() == {0: "leek", 1: "apple"}
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "other_day", "other_classes", "used"),
+    [
+        ("pear", "leek", 3, CLASSES, "leek"),
+        ("pear", "leek", 2, CLASSES, "pear"),
+        ("pear", "leek", 1, CLASSES, "pear"),
+        (None, "leek", 1, CLASSES, None),
+        ("pear", None, 3, CLASSES, None),
+        ("pear", "ripe", 3, ("ripe", "green", "rotten"), "pear"),
+        ("pear", None, 3, ("ripe", "green", "rotten"), "pear"),
+    ],
+)
+async def test_the_list_of_another_folder_counts_if_its_label_is_later_and_for_the_same_task(
+    next_run: NextRun,
+    own: str | None,
+    other: str | None,
+    other_day: int,
+    other_classes: Sequence[str],
+    used: str | None,
+) -> None:
+    photo = photo_id(PHOTOS[1].pixels)
+    labels = await listed(PHOTOS, other_classes)
+    with labels.opened() as store:
+        store.correct(photo, other, f"2020-01-0{other_day}")
+    for path in (labels.path, labels.store_path):
+        path.rename(path.with_stem("earlier-name"))
+    with (await listed(PHOTOS)).opened() as store:
+        store.correct(photo, own, "2020-01-02")
+    for _ in range(2):
+        assert next_run() == ({1: used} if used else {})
+    assert "earlier-name" not in next_run.notes
+
+
+async def test_unread_edits_follow_a_renamed_folder_and_mistakes_about_other_photos_stop_nothing(
+    next_run: NextRun,
+) -> None:
+    for name, photos, label in [("earlier-name", PHOTOS[:3], "leek"), ("other-photos", PHOTOS[3:], "no class")]:
+        labels = await listed(photos)
+        edit(labels, 1, label)
+        for path in (labels.path, labels.store_path):
+            path.rename(path.with_stem(name))
+    assert next_run(PHOTOS[1:3]) == {0: "leek"}
+    for path in labels.path.parent.glob("earlier-name.*"):
+        path.unlink()
+    smaller = PHOTOS[1]._replace(pixels=random_pixels(1, 24))
+    assert next_run([smaller]) == {0: "leek"}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_kept"),
+    [
+        ("a/pear/1.jpg", ["a/apple/1.jpg"], False),
+        ("a/pear/1.jpg", ["a/leek/1.jpg"], True),
+        ("a/pear/1.jpg", ["b/pear/2.jpg"], True),
+        ("a/pear/1.jpg", ["a/apple/copy.jpg", "a/pear/1.jpg"], True),
+    ],
+    ids=["to another class", "to the corrected class", "within its class", "copied"],
+)
+async def test_only_a_move_to_another_class_takes_a_correction_back(
+    next_run: NextRun, before: str, after: list[str], is_kept: bool
+) -> None:
+    correct_on_page(await listed([PHOTOS[0]._replace(file=before)]), PHOTOS[0], "leek")
+    photos = [PHOTOS[0]._replace(file=file) for file in after]
+    assert next_run(photos) == (dict.fromkeys(range(len(after)), "leek") if is_kept else {})
+    # The move is known by now, and takes back no later correction.
+    correct_on_page(LabelList.of_folder(NAME), PHOTOS[0], "pear")
+    assert next_run(photos) == dict.fromkeys(range(len(after)), "pear")
 
 
 @pytest.mark.parametrize(
