@@ -79,12 +79,12 @@ def private_summary(setup: SiteSetup, budget: RowBudget) -> bytes:
             note(withheld_in_words(withheld))
         # The summary also depends on the values that ``--map`` replaces, and the columns that ``--allow`` releases.
         layout = json.dumps([sorted(table.columns), sorted(setup.mapping), sorted(setup.allowed)])
-        # Reuse a draft for the same columns. An unpaid one is outdated by another ``--epsilon``, or other ids.
-        for draft in drafts:
-            is_paid = draft.key in budget.ledger.accounts
-            is_current = draft.cost == cost and draft.withheld == {*withheld}
-            if draft.layout == layout and (is_paid or is_current):
-                return draft.content
+        # Reuse a draft for the same columns, a paid one first. Another ``--epsilon`` or other ids outdate the rest.
+        same_layout = [draft for draft in drafts if draft.layout == layout]
+        paid = [draft for draft in same_layout if draft.key in budget.ledger.accounts]
+        current = [draft for draft in same_layout if draft.cost == cost and draft.withheld == {*withheld}]
+        if reusable := paid or current:
+            return reusable[0].content
         number = len(drafts) + 1
         noise = Noise(
             add=lambda counts: with_noise(counts, cost, budget.random_bytes) / UNIT,

@@ -12,11 +12,12 @@ import pytest
 
 from benchmarks.fits.epsilon import costs_of
 from fedbus.agents.core.learning.integer_sums import UNIT
-from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_spent
+from fedbus.agents.core.privacy.row_budget import WORDS_DELTA, cost_of, epsilon_spent
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.errors import FedbusError
+from fedbus.data.sites.noisy_summary import noisy_summary
 from fedbus.data.tables.data_frames import table_of_frame
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import ContinuousLabel, SchemaFile
@@ -148,6 +149,39 @@ def test_a_summary_is_drawn_once_and_paid_for_only_when_it_leaves():
     assert site.budget.status().left == 2.82
     Asked(site, row_epsilon=2.82)
     assert not pay_for_summary(first_summary(replace(site, without=("ward",))), site.budget)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_paid_summary_goes_before_the_unpaid_draft_of_a_preview(seed):
+    site = site_with(cohort(0))
+
+    def with_epsilon(epsilon):
+        return replace(site, budget=RowBudget(site.budget.folder, epsilon, 1, np.random.default_rng(seed).bytes))
+
+    first_summary(with_epsilon(3))
+    joined = with_epsilon(2)
+    assert pay_for_summary(paid := first_summary(joined), joined.budget)
+    assert first_summary(with_epsilon(3)) == paid
+
+
+def test_each_further_summary_names_words_with_a_smaller_chance_and_has_the_noise_that_it_pays_for(monkeypatch):
+    noises = []
+
+    def summarise(table, notation, noise, withheld):
+        noises.append(noise)
+        return noisy_summary(table, notation, noise, withheld)
+
+    monkeypatch.setattr("fedbus.tools.sites.private.summary.noisy_summary", summarise)
+    site = site_with(cohort(0))
+    # Another ε or other columns each need a new draft.
+    first_summary(site)
+    site = replace(site, budget=RowBudget(site.budget.folder, 2, 1, site.budget.random_bytes))
+    assert pay_for_summary(first_summary(site), site.budget)
+    assert site.budget.ledger.cost == pytest.approx(cost_of(2) / 10)
+    assert np.var(noises[-1].add(np.zeros(5_000))) == pytest.approx(1 / site.budget.ledger.cost, rel=0.06)
+    first_summary(replace(site, without=("ward",)))
+    assert [WORDS_DELTA / noise.delta for noise in noises] == pytest.approx([2, 6, 12])
+    assert not pay_for_summary(b"{}", site.budget)
 
 
 def test_the_coordinator_names_classes_that_the_noise_hides():
