@@ -25,6 +25,7 @@ from fedbus.bus.memory.objects import MemoryObjects
 from tests.support.builders import BASE, PARAMETERS, RUN, Stream, config, labelled, run_started
 
 HELPERS = ("own", "north")
+ASYNCHRONOUS = {"asynchronous": {"buffer": 3, "staleness_exponent": 0}}
 
 
 def protected_config(users=4, rounds=2, more=None, **protection):

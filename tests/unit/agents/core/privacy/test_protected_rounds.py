@@ -7,8 +7,14 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, ProtectionRefusedError, check_task
-from fedbus.agents.core.rounds.helper_rules import NewSum, Refusal, SendAgain
+from fedbus.agents.core.privacy.client_uploads import masked_bytes
+from fedbus.agents.core.privacy.masks import SENSITIVITY
+from fedbus.agents.core.privacy.seals import StatementError
+from fedbus.agents.core.rounds.helper_rules import HelperRun, NewSum, Refusal, SendAgain, check_joined
+from fedbus.agents.core.rounds.privacy_budget import PrivacyBudget
+from fedbus.agents.core.rounds.unmasking import MaskedSum, UnusableSumError
 from fedbus.agents.core.schemas.events import (
+    HelperJoined,
     MasksSummed,
     ModelEvaluated,
     ModelPublished,
@@ -21,12 +27,11 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.results import Score, blank_metrics
+from fedbus.agents.core.schemas.protection import RoundProtection
+from fedbus.agents.core.schemas.results import Score, UpdateMetrics, blank_metrics
 from fedbus.bus.interface import DEFAULT_TYPE
-from tests.support.builders import ANY_REF, PARAMETERS, RUN, Stream, assigned, run_started
-from tests.unit.agents.core.privacy.protected_run import HELPERS, ProtectedRun, delta_of, protected_config
-
-ASYNCHRONOUS = {"asynchronous": {"buffer": 3, "staleness_exponent": 0}}
+from tests.support.builders import ANY_REF, PARAMETERS, RUN, Stream, assigned, config, planned, run_started
+from tests.unit.agents.core.privacy.protected_run import ASYNCHRONOUS, HELPERS, ProtectedRun, delta_of, protected_config
 
 
 def mean_of(users):
@@ -139,7 +144,7 @@ def test_a_restarted_helper_sends_its_answer_again_and_draws_no_new_noise():
     assert run.action_of(run.restarted("north")) is None
 
 
-def forged_round(run, updates, number=1, *, plans=None, started=None):
+def forged_round(run, updates, number=1, *, plans=None, started=None, is_restarted=True):
     """Return what north does if an operator shows it a closed round with these updates, and checks without faults."""
     stream = Stream()
     for plan in plans or [run.events(RoundPlanned)[0].model_copy(update={"round": number})]:
@@ -157,7 +162,9 @@ def forged_round(run, updates, number=1, *, plans=None, started=None):
     stream.add(RoundClosed(run=RUN, round=number, reason="all", through=len(stream.events), **counts))
     for name in HELPERS:
         stream.add(SealsChecked(run=RUN, round=number, helper=name))
-    helper = run.restarted("north", stream.events, started)
+    helper = run.restarted("north", [], started) if is_restarted else run.helpers["north"]
+    for stored in stream.events:
+        helper.fold(stored)
     while (action := run.action_of(helper)) is not None and getattr(action, "record", action).round != number:
         pass
     return action
@@ -206,7 +213,8 @@ def test_a_helper_refuses_a_user_beyond_the_promised_participations():
     ref = run.memory.add(spec.model_dump_json().encode(), DEFAULT_TYPE)
     updates = [run.trained(task.model_copy(update={"round": 2, "spec": ref})) for task in run.tasks(1)]
     plan = run.events(RoundPlanned)[0].model_copy(update={"round": 2, "spec": ref})
-    assert isinstance(forged_round(run, updates, 2, plans=[plan]), Refusal)
+    for is_restarted in (False, True):
+        assert isinstance(forged_round(run, updates, 2, plans=[plan], is_restarted=is_restarted), Refusal)
     run.journals["north"].clear()
     assert isinstance(forged_round(run, updates, 2, plans=[plan]), NewSum)
 
@@ -222,6 +230,28 @@ def test_a_helper_refuses_old_updates_in_a_later_round(more):
         run.submit(updates)
         run.answer()
     assert forged_round(run, updates, 2, plans=plans, started=lie) == Refusal(2, "the update of user-0 may not count")
+
+
+@pytest.mark.parametrize(("norm", "action"), [(1.0, NewSum), (0.5, Refusal)])
+def test_a_helper_adds_updates_of_two_rounds_only_if_they_have_the_same_norm(norm, action):
+    run = ProtectedRun(protected_config(rounds=4, more=ASYNCHRONOUS))
+    (plan,), (*tasks, last) = run.events(RoundPlanned), run.tasks(1)
+    spec = run.spec_of(last)
+    spec = spec.model_copy(update={"round": 2, "protection": spec.protection.model_copy(update={"clip_norm": norm})})
+    later = {"round": 2, "spec": run.memory.add(spec.model_dump_json().encode(), DEFAULT_TYPE)}
+    updates = [*map(run.trained, (*tasks, last.model_copy(update=later)))]
+    assert isinstance(forged_round(run, updates, 2, plans=[plan, plan.model_copy(update=later)]), action)
+
+
+def test_a_helper_joins_only_a_run_that_names_it_and_only_with_its_terms():
+    run = ProtectedRun(protected_config(noise=2))
+    _, north = run.events(HelperJoined)
+    check_joined(run.started, north)
+    for other in (config(), protected_config(noise=2, helpers=("own",)), protected_config(noise=3)):
+        with pytest.raises(StatementError):
+            check_joined(run_started(other), north)
+    with pytest.raises(StatementError):
+        check_joined(run.started, north.model_copy(update={"helper": "own"}))
 
 
 def test_a_stale_update_counts_in_a_later_asynchronous_round():
@@ -271,3 +301,93 @@ def test_adaptive_clipping_moves_the_norm_towards_the_updates(norm, adapted):
     run.play(1)
     assert run.spec_of(run.tasks(2)[0]).protection.clip_norm == adapted
     assert adapted == pytest.approx(norm * np.exp(-0.1 if norm == 1 else 0.1), rel=1e-3)
+
+
+def test_the_noise_of_a_helper_is_the_promised_multiple_of_the_norm():
+    run = ProtectedRun(protected_config(noise=3, more={"max_update_norm": 0.25}))
+    run.submit(map(run.trained, run.tasks(1)))
+    run.add(SealsChecked(run=RUN, round=1, helper="own"))
+    run.add(SealsChecked(run=RUN, round=1, helper="north"))
+    random = np.random.default_rng(0)
+
+    def noise():
+        # Empty seeds leave the masks out.
+        helper = HelperRun(run.started, run.statements["north"], lambda *_: b"", lambda _: random.bytes)
+        for stored in run.stream.events:
+            helper.fold(stored)
+        return np.frombuffer(run.action_of(helper).sum, "<i8") / 2**32
+
+    deviations = np.std([noise() for _ in range(60)], axis=0)
+    assert deviations == pytest.approx([3 * 0.25 * SENSITIVITY] * (PARAMETERS + 3), rel=0.3)
+    assert deviations.mean() == pytest.approx(3 * 0.25 * SENSITIVITY, rel=0.1)
+
+
+def masked_sum(noise):
+    """Return an empty sum for two helpers and the norm 0.5."""
+    terms = RoundProtection(clip_norm=0.5, participations=1)
+    return MaskedSum(run_started(protected_config(noise=noise)), planned(4, 4).model_copy(update={"protection": terms}))
+
+
+@pytest.mark.parametrize(("noise", "has_reports"), [(0.069, True), (0.07, False)])
+def test_a_sum_has_the_clipped_updates_and_their_mean_report_unless_that_is_mostly_noise(noise, has_reports):
+    total = masked_sum(noise)
+    for first, mismatched, loss in ((0.25, 1, 1), (0.125, 2, 3), (-0.5, 0, 2), (4, 2, 30)):
+        metrics = UpdateMetrics(
+            predictions=(), examples=4, mismatched_images=mismatched, trained_images=4, loss_last=loss
+        )
+        total.add(masked_bytes(np.float32([first, 0, 0, 0]), metrics, 0.5, ()))
+    assert total.unmask([bytes(8 * (PARAMETERS + 3))] * 2) / 2**32 == pytest.approx([0.375, 0, 0, 0], abs=1e-6)
+    report = total.privacy.unclipped, total.privacy.accuracy, total.privacy.loss
+    assert report == ((0.75, 11 / 16, 4) if has_reports else (None, None, None))
+
+
+@pytest.mark.parametrize("values", [1, PARAMETERS + 3])
+def test_a_sum_may_be_as_large_as_its_users_and_ten_deviations_of_the_noise(values):
+    total = masked_sum(noise=0.125)
+    for _ in range(3):
+        total.add(bytes(8 * (PARAMETERS + 3)))
+    deviations = 10 + (np.sqrt(values) if values > 1 else 0)
+    largest = 0.5 * SENSITIVITY * 2**32 * (3 + 0.125 * np.sqrt(2) * deviations) / np.sqrt(values)
+
+    def unmask(size):
+        of_helper = np.where(np.arange(PARAMETERS + 3) < values, size / 2, 0).astype("<i8")
+        return total.unmask([of_helper.tobytes()] * 2)
+
+    unmask(0.999 * largest)
+    with pytest.raises(UnusableSumError):
+        unmask(1.001 * largest)
+
+
+@pytest.mark.parametrize("sizes", [(56,), (56, 56, 56), (56, 48)])
+def test_a_sum_needs_one_answer_of_the_right_size_from_each_helper(sizes):
+    with pytest.raises(UnusableSumError):
+        masked_sum(noise=0).unmask([bytes(size) for size in sizes])
+
+
+def test_a_round_fails_if_a_helper_has_summed_other_updates():
+    run = ProtectedRun(protected_config())
+    run.submit(map(run.trained, run.tasks(1)))
+    run.add(run.action_of(run.helpers["north"]))
+    run.answer(["own"])
+    answer = run.action_of(run.helpers["north"])
+    summed = answer.record.event(run.statements["north"], run.memory.add(answer.sum, DEFAULT_TYPE))
+    run.submit([summed.model_copy(update={"inputs": ANY_REF.sha256})])
+    assert ([failed.code for failed in run.events(RoundFailed)], run.events(ModelPublished)) == (["unusable_sum"], [])
+
+
+def test_the_budget_counts_the_tasks_of_each_user_in_whatever_order_it_is_asked():
+    run = ProtectedRun(protected_config(rounds=9, noise=2, max_participations=2))
+    had_tasks = {1: "abc", 2: "abd", 3: "cde"}
+    budget = PrivacyBudget(run.started, had_tasks.get)
+    for joined in run.events(HelperJoined):
+        budget.join(joined)
+    random = np.random.default_rng(0)
+    for number, count, selected in ((4, 6, "ef"), (3, 6, "cdef"), (3, 2, "ef"), (2, 3, "def"), (4, 1, "f")):
+        assert "".join(budget.select("abcdef", count, random, number)) == selected
+    for number, users, participations in ((2, "def", 1), (2, "cde", 2), (3, "ef", 2), (1, "abc", 1)):
+        assert budget.terms_for(number, users, 3, None).planned.participations == participations
+    (plan,), spec = run.events(RoundPlanned), run.spec_of(run.tasks(1)[0])
+    other_norm = spec.model_copy(update={"protection": spec.protection.model_copy(update={"clip_norm": 0.5})})
+    assert [budget.contradicts(plan, each) for each in (spec, other_norm)] == [False, True]
+    assert budget.terms_for(2, "de", 2, None).code == "too_few"
+    assert [bool(budget.reason_to_end(4, "abcdef", {4: busy}.get)) for busy in ("", "e", "a")] == [True, True, False]
