@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 from statistics import NormalDist
 
@@ -11,6 +12,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from fedbus.data.errors import TableError
 from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
 from fedbus.data.sites.ranked import Ranked
@@ -23,6 +25,7 @@ from fedbus.data.tables.schema import CategoryColumn, ClassLabel, ContinuousLabe
 
 MINIMUM = 4
 LABEL = ClassLabel(name="ill", classes=("0", "1"))
+NO_NOISE = Noise(lambda counts: counts, deviation=0, delta=1e-3)
 
 
 def repeated(counts: dict) -> list:
@@ -122,20 +125,39 @@ def test_a_measurement_loses_only_distant_outliers_unless_its_scaling_is_a_thres
         assert with_scaling(mean, deviation)[0] == repeated({10: 4, 14: 4, 18: 4, 22: 4, 26: 4, 30: 7})
 
 
+@pytest.mark.parametrize(
+    ("distinct", "rows_of_each", "is_kept"), [(20, 1, False), (21, 1, True), (21, 3, False), (24, 3, True)]
+)
+def test_few_numbers_or_those_of_few_persons_are_grouped(distinct: int, rows_of_each: int, is_kept: bool) -> None:
+    numbers = np.linspace(-1, 1, distinct, dtype=np.float32)
+    # The second input checks that each column has its own position.
+    rows = np.stack([np.zeros_like(numbers), numbers], axis=1)
+    columns = tuple(NumberColumn(name=name, low=0, high=1) for name in ("age", "dose"))
+    persons = Persons(np.arange(distinct) // rows_of_each, most_rows=rows_of_each)
+    merge_rare_inputs([rows], TableSchema(columns=columns, label=LABEL), None, MINIMUM, persons)
+    assert (len({*rows[:, 1]}) > distinct // MINIMUM) == is_kept
+
+
 def test_a_target_may_lie_three_widths_outside_its_core() -> None:
     levels = (-50, -49, 10, *range(11, 32), 32, 91, 92)
     label = ContinuousLabel(name="cost", low=5, high=37, levels=levels)
     rows = np.arange(len(levels))[::-1]
     assert merge_rare_targets(rows, label, MINIMUM, EACH_ROW).tolist() == rows.clip(1, len(levels) - 2).tolist()
+    narrow = label.model_copy(update={"low": 18, "high": 24})
+    assert len({*merge_rare_targets(rows, narrow, MINIMUM, EACH_ROW)}) == len(levels) // MINIMUM
     assert without_outliers(np.array([np.nan, *levels]), MINIMUM).tolist() == [*levels[1:-1]]
 
 
-def column_of(tmp_path: Path, cells: list) -> ColumnSummary:
-    """Return the summary of a column whose rows are all for training."""
+def summary_of(tmp_path: Path, cells: list, **further: list) -> Summary:
+    """Return the summary of rows that are all for training."""
     path = tmp_path / "rows.csv"
-    pd.DataFrame({"dose": cells, "ill": np.arange(len(cells)) % 2}).to_csv(path, index=False)
+    pd.DataFrame({"dose": cells, "ill": np.arange(len(cells)) % 2, **further}).to_csv(path, index=False)
     with open_source(path, path, (), lambda sentence: None) as source:
-        return summarise(source, MINIMUM).columns[0]
+        return summarise(source, MINIMUM)
+
+
+def column_of(tmp_path: Path, cells: list, **further: list) -> ColumnSummary:
+    return summary_of(tmp_path, cells, **further).columns[0]
 
 
 @pytest.mark.parametrize(
@@ -167,6 +189,86 @@ def test_subtracting_what_a_summary_lists_leaves_no_rare_value(tmp_path: Path, c
 def test_rare_invalid_cells_count_as_missing_except_for_one(tmp_path: Path, invalid: int, gaps: int) -> None:
     column = column_of(tmp_path, [*np.arange(200) / 4, None, None, *["<5"] * invalid])
     assert (column.count, column.gaps) == (200, gaps)
+
+
+@pytest.mark.parametrize(
+    ("others", "frequent", "summed"),
+    [([7] * 3, {"3": 15}, 15), ([7] * 4, {"3": 18, "7": 12}, 30), ([5, 7, 7, 8], {"3": 18}, 30)],
+)
+def test_a_summary_lists_and_sums_the_rows_of_enough_persons(tmp_path: Path, others, frequent, summed) -> None:
+    # Each person has three rows.
+    doses = np.repeat([3] * 6 + others, 3)
+    column = column_of(tmp_path, doses, patient_id=500 + np.arange(len(doses)) // 3)
+    assert (column.frequent, column.sums[0].summed, column.sums[0].sum) == (frequent, summed, doses[:summed].sum())
+
+
+@pytest.mark.parametrize(("persons", "are_few"), [(3, True), (4, False)])
+def test_the_measurements_of_too_few_persons_are_in_no_sum(tmp_path: Path, persons: int, are_few: bool) -> None:
+    measured, ids = np.arange(1, 10 * persons + 1) / 4, 500 + np.arange(100) // 10
+    alone = summary_of(tmp_path, measured, patient_id=ids[: len(measured)])
+    assert alone.has_few_persons == (alone.columns[0].sums == ()) == are_few
+    # The other persons have the dose 0, which the coordinator can guess.
+    (sums,) = column_of(tmp_path, np.pad(measured, (0, 100 - len(measured))), patient_id=ids).sums
+    assert sums.sum == (0 if are_few else measured.sum())
+
+
+@pytest.mark.parametrize(("coded", "gaps"), [(3, 0), (4, 4)])
+def test_a_code_counts_as_missing_only_if_the_minimum_of_rows_has_it(tmp_path: Path, coded: int, gaps: int) -> None:
+    measured = 20 + np.arange(200) / 4
+    column = column_of(tmp_path, [*measured, *[999] * coded])
+    assert (column.gaps, column.sums[0].sum) == (gaps, measured.sum() + 999 * (coded - gaps))
+
+
+def test_a_value_that_only_a_held_out_row_has_is_hidden_like_a_rare_one(tmp_path: Path) -> None:
+    path = tmp_path / "rows.csv"
+
+    def unaccounted(rare_row: int | None) -> int:
+        rows = np.arange(60)
+        pd.DataFrame({"dose": np.where(rows == rare_row, 7, rows % 2), "age": np.sin(rows)}).to_csv(path, index=False)
+        with open_source(path, None, (), lambda sentence: None) as source:
+            column = summarise(source, MINIMUM).columns[0]
+        return column.count - sum(column.frequent.values())
+
+    assert (unaccounted(None), {*map(unaccounted, range(12))}) == (0, {MINIMUM})
+
+
+@pytest.mark.parametrize(
+    ("names", "is_refused"),
+    [
+        (["age", "sex", "2024"], False),
+        (["age", "2023", "2024"], True),
+        (["2022", "2023", "2024"], False),
+        (["2022", "2023", "2025"], True),
+        (["age", "x1"], False),
+        *((["age", cell], True) for cell in ("Unknown", "3 May 2024", "80 kg", "north")),
+        (["age", "sex", "x" * 200], False),
+        (["age", "sex", "x" * 201], True),
+    ],
+)
+def test_a_header_that_may_be_a_row_leaves_in_no_summary(names: list[str], is_refused: bool) -> None:
+    table = table_of_frame(pd.DataFrame({name: ["north", "south"] for name in names}))
+    with pytest.raises(TableError) if is_refused else nullcontext():
+        noisy_summary(table, Notation(), NO_NOISE, withheld=())
+
+
+@pytest.mark.parametrize(
+    ("counts", "kind", "unit"),
+    [
+        ({"north": 9}, "number", ""),
+        ({"north": 10}, "words", ""),
+        ({"5": 9, "north": 3}, "words", ""),
+        ({"5": 12, "north": 12}, "number", ""),
+        ({"5": 12, "north": 13}, "words", ""),
+        ({"5 kg": 6, "7 kg": 6, "north": 12}, "number", "kg"),
+        ({"5 kg": 6, "7 kg": 6, "north": 13}, "words", ""),
+        ({"yes": 10, "north": 1}, "yes-no", ""),
+        ({"2024-05-03": 10, "north": 1}, "date", ""),
+    ],
+)
+def test_ten_cells_and_half_of_all_decide_the_type_of_a_noisy_column(counts: dict, kind: str, unit: str) -> None:
+    table = table_of_frame(pd.DataFrame({"dose": repeated(counts)}))
+    (column,) = noisy_summary(table, Notation(), NO_NOISE, withheld=()).columns
+    assert (column.type, column.unit) == (kind, unit)
 
 
 def with_noise(wards: list[str], add: Callable[[np.ndarray], np.ndarray]) -> Summary:
