@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from fedbus.tools.analysis.model_export import MODELS
 from tests.commands.conftest import Shell
 from tests.support import faulty_strategy
 from tests.support.folders import names_in
@@ -11,6 +12,8 @@ from tests.support.folders import names_in
 
 @pytest.mark.large
 async def test_a_demo_that_made_no_model_says_so_and_leaves_none(shell: Shell) -> None:
+    for folder in ("out", "out/newest"):
+        MODELS.write(shell.folder / folder / "inference.onnx", b"the model of an earlier demo")
     said = await shell.run(
         *("demo", "--users", "2", "--images", "2", "--rounds", "1", "--clients", "native:1", "--out", "out"),
         *("--strategy", faulty_strategy.NAME, "--strategy-set", "fault=step"),

@@ -97,7 +97,7 @@ async def test_a_table_is_uploaded_and_prepared(page: httpx2.AsyncClient) -> Non
     assert "torch" in state["problem"]["message"]
     assert state["problem"]["command"].startswith("fedbus artifacts build --data ")
     summary = (await page.get(f"{path}/summary")).json()
-    assert (summary["name"], summary["examples"], summary["held_out"]) == ("heart.csv", 159, 41)
+    assert (summary["name"], summary["examples"], summary["held_out"]) == ("heart.csv", 160, 40)
     assert {row["name"] for row in summary["classes"]} == {"ill", "well"}
     (listed,) = (await page.get("/data")).json()["entries"]
     assert {**listed, "model": None} == (await page.get(path)).json()

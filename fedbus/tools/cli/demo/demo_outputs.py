@@ -12,12 +12,12 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.process.files import link_or_copy
-from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.outputs import Output, together
 from fedbus.bus.process.receipts import RECEIPT
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import size_text
-from fedbus.tools.analysis.model_export import check_model_outputs, write_model
+from fedbus.tools.analysis.model_export import check_model_outputs, remove_export, write_model
 from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.tools.analysis.run_outputs import check_run_outputs
 from fedbus.tools.analysis.saved_report import SavedReport, save_report
@@ -64,7 +64,7 @@ class Results(NamedTuple):
 async def write_results(
     bus: Bus, view: RunView, sources: RunSources, mix: ClientMix, out: Path, *, is_pretrained: bool
 ) -> Results:
-    """Write all files of a run that has ended."""
+    """Write all files of a run that has ended, in place of those of an earlier one."""
     started = view.started
     assert started is not None
     models = written_models(view, with_newest=False)
@@ -79,19 +79,24 @@ async def write_results(
         await asyncio.to_thread(keep_for_export, sources, out / DATA_FOLDER)
         return await save_report(bus, view.run, out, clients=mix, photos=True, recording=out), about_labels
 
-    with busy_with("writing recording, report and model"):
-        # Each takes a core for seconds. Neither is lost if the other fails.
+    with busy_with("writing recording, report and model"), together(out):
+        # Each takes a core for seconds.
         documented, failure = await asyncio.gather(document(), export(models), return_exceptions=True)
         if isinstance(documented, BaseException):
             raise documented
-        if failure is not None:
-            raise failure
         saved, about_labels = documented
         # Each export of a pretrained model repeats its large frozen layers, so the main job writes only one. The
         # recording has the trained layers of every round.
         is_main_job = is_pretrained and saved.report.agreement is not None and saved.view.has.user_figures
         all_models = written_models(saved.view, with_newest=not is_main_job)
-        await export(dict(all_models.items() - models.items()))
+        if failure is None:
+            await export(dict(all_models.items() - models.items()))
+        for folder in (Path(), Path(NEWEST_FOLDER)):
+            if failure is not None or folder not in all_models:
+                remove_export(out / folder)
+    # Recording and report are kept even if the model cannot be exported.
+    if failure is not None:
+        raise failure
     return Results(saved, all_models, about_labels)
 
 

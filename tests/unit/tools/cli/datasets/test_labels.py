@@ -216,7 +216,9 @@ def test_a_classifier_labels_without_a_key_or_a_price_and_its_labels_become_thos
     sample, folder, out = load_dataset(DEFAULT_HELD_OUT_DATA), tmp_path / "five", tmp_path / "labels.json"
     write_dataset(folder, sample.manifest, sample.manifest.entries[:5], sample.images[:5])
     output = run("run", folder, "-o", out, "--model", f"model:{DEFAULT_ARTIFACTS / 'base'}").output
-    assert output == f"{out}: 5 matched, 0 ambiguous, 0 rejected\n"
+    # On a busy machine, a line of progress comes first.
+    assert output.splitlines()[-1] == f"{out}: 5 matched, 0 ambiguous, 0 rejected"
+    assert "$" not in output
     content = json.loads(out.read_text())
     first = sample.manifest.entries[0].id
     del content["matched"][first]
