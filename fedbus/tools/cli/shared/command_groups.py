@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import copy
 from collections import UserDict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextvars import ContextVar
 from importlib import import_module
 from pathlib import Path
@@ -25,6 +25,7 @@ from typer.main import get_command, get_group
 
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.folder_listing import MAX_DEPTH
 from fedbus.bus.process.folder_locks import claimed
 from fedbus.bus.process.installation import check_single_version
 from fedbus.bus.process.server_features import has_server_features, require_server_features
@@ -143,6 +144,7 @@ class AliasCommand(TyperCommand):
         options = () if ctx.params.get("config_file") else self.params
         token = _available_options.set(frozenset(name for option in options for name in option.opts))
         try:
+            _check_depth(ctx.params.values())
             folder = ctx.params.get(getattr(self.callback, "claimed_parameter", ""))
             with applied_options(ctx), claimed(None if folder is None else Path(folder)):
                 return super().invoke(ctx)
@@ -278,3 +280,10 @@ def lazy(
                 print_help(self, ctx, sections, last_line)
 
     return Group
+
+
+def _check_depth(values: Iterable[object]) -> None:
+    """Refuse a path that is too deep, because Python creates and deletes folders by recursion."""
+    for path in values:
+        if isinstance(path, Path) and len(path.parts) > MAX_DEPTH:
+            raise WrongUsageError(f"{Path(*path.parts[:5])}… is more than {MAX_DEPTH} folders deep")
