@@ -164,6 +164,7 @@ def test_rows_dominate_a_difference_only_beside_ten_times_as_many_others(far: in
         ("xxxxxx......", "y", None, 2),
         ("xxxx.xxxxxx.", "y", "abcdeffgghhi", 3),
         ("xxxx.xxxxxxx", "y", "abcdeffgghhi", 4),
+        (".....xxxxxxx", "y", "aaaabccccccc", 2),
     ],
 )
 def test_sets_with_a_common_column_are_close_if_they_differ_in_a_few_persons(marks, column, letters, persons) -> None:

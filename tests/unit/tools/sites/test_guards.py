@@ -176,6 +176,7 @@ def cells_of(*, wards: dict[int, int] | None = None, listed: int = 2, classes=(3
         ({"wards": {0: 28, 1: 28, 2: 2, 4: 2}, "listed": 3}, [("rare_values", "ward")]),
         ({"wards": {0: 28, 1: 28, 3: 2, 4: 2}, "listed": 3}, [("rare_values", "ward")]),
         ({"listed": 3}, []),
+        ({"wards": {3: 2, 4: 2, 0: 56}, "listed": 1, "classes": (4, 4, 52)}, [("few_rows", "")]),
     ],
 )
 def test_a_fit_has_a_small_cell_below_the_minimum_whether_or_not_the_schema_guesses_a_word(rows, cells) -> None:
@@ -186,10 +187,12 @@ def test_a_fit_has_a_small_cell_below_the_minimum_whether_or_not_the_schema_gues
     ("training", "held_out", "code", "trained", "scored"),
     [
         ("aaaabbbb", "ab", None, "aaaabbbb", "ab"),
+        ("aaaa", "a", None, "aaaa", "a"),
         ("aaaabbb", "ab", None, "aaaaaaa", "aa"),
         # A class that the run lacks is replaced too. One with enough held-out examples is still scored.
         ("ccccbz", "bbbbaaaz", None, "cccccc", "bbbbbbbb"),
         ("abbz", "acz", "study.py", "abba", "aca"),
+        ("ab", "c", "study.py", "ab", "c"),
     ],
 )
 def test_examples_of_rare_classes_are_replaced_by_as_many_copies(training, held_out, code, trained, scored) -> None:
