@@ -164,3 +164,25 @@ def test_a_guessing_run_of_owners_advises_mixed_examples(plain: RunView) -> None
     view.rounds[10] = deepcopy(plain.rounds[1])
     view.rounds[10].evaluation = plain.evaluations[1].model_copy(update={"round": 10})
     assert advice_on_rounds(view, (GUESS,)).endswith("--partition iid --rounds 50")
+
+
+@pytest.mark.parametrize(
+    ("rounds", "losses", "accuracy", "fall"),
+    [
+        (49, [9, 4, 3.5, 3.2, 3], 0.5, "25%"),
+        (9, [9, 4, 3.5, 3.2, 3], 0.5, None),
+        (10, [9, 4, 4.5, 3.2, 3], 0.5, None),
+        (10, [9, 4, 3.5, 3.2, 3], 1, None),
+        (10, [9, 4, 3.5, 3.2, 0], 0.5, None),
+    ],
+)
+def test_only_a_steady_fall_of_the_last_losses_with_something_left_to_learn_counts(
+    plain: RunView, rounds: int, losses: list[float], accuracy: float, fall: str | None
+) -> None:
+    view = deepcopy(plain)
+    for at, loss in enumerate(losses, rounds - 4):
+        score = Score(accuracy=accuracy, loss=loss)
+        view.rounds[at] = deepcopy(plain.rounds[1])
+        view.rounds[at].evaluation = plain.evaluations[1].model_copy(update={"round": at, "updated": score})
+    advice = advice_on_rounds(view, ())
+    assert fall in advice if fall else not advice

@@ -148,6 +148,7 @@ def test_the_plot_has_the_pooled_bands_and_merges_small_ones(table):
         assert group.rows == is_member.sum() >= 10
         assert group.predicted == pytest.approx(risks[is_member].mean())
         assert (group.observed.low, group.observed.high) == pytest.approx(wilson)
+        assert group.observed.standard_error == pytest.approx(table.binomial[is_member].sem(ddof=0))
     assert sum(group.rows for group in result.groups) == len(table)
     assert "merged" in result.notes[0]
 
@@ -170,3 +171,31 @@ def test_counts_over_different_times_get_no_concordance(table):
     scores, (note,) = validated(table, regression_of("poisson", offset=variable("log_time")))
     assert list(scores) == ["slope", "intercept", "observed_expected"]
     assert "follow-up" in note
+
+
+def test_the_interval_of_a_ratio_is_on_the_log_scale_and_that_of_a_share_stays_within_0_and_1(table):
+    # Only one pair is in the wrong order, and only one row has a large error.
+    rows = table[:20].assign(x=np.r_[-9:-5:9j, 5, 4, 6:9:9j], binomial=np.arange(20) >= 10)
+    result = analysed(ValidationAnalysis, ValidationEntry(name="score", regression=regression_of()), [rows])
+    ratio, auc, brier = (
+        {score.key: score.estimate for score in result.scores}[key] for key in ("observed_expected", "auc", "brier")
+    )
+    factor = np.exp(1.959964 * ratio.standard_error / ratio.value)
+    assert (ratio.low, ratio.high) == pytest.approx((ratio.value / factor, ratio.value * factor))
+    assert (auc.value, auc.high, brier.low) == (pytest.approx(0.99), 1, 0)
+
+
+@pytest.mark.parametrize(
+    ("rows", "outcomes", "expected"),
+    [(10, 2, {"auc", "observed_expected", "brier"}), (9, 2, set()), (10, 1, {"brier"})],
+)
+def test_a_score_needs_ten_patients_and_the_outcomes_that_it_compares(table, rows, outcomes, expected):
+    few = table[:rows].assign(binomial=np.arange(rows) % outcomes)
+    scores, _ = validated(few, regression_of())
+    assert scores.keys() - {"slope", "intercept"} == expected
+
+
+def test_the_concordance_does_not_depend_on_the_unit_of_the_predictor_or_of_the_time(table):
+    tiny = table.assign(x=table.x * 1e-20, cox=table.cox * 1e-20)
+    first, second = (validated(rows, regression_of("cox"))[0]["concordance"] for rows in (table, tiny))
+    assert second == pytest.approx(first)

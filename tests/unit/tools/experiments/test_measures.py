@@ -60,6 +60,7 @@ def test_a_cost_counts_until_the_first_round_that_reaches_the_target():
     names = ("rounds-until-0.7", "megabytes-until-0.7", "rounds-until-0", "rounds-until-loss=0.3", "rounds-until-0.9")
     assert [run.of(RunMeasure.parse(name)) for name in names] == [1, 2.5, 1, 1, math.inf]
     assert run.of(RunMeasure.parse("megabytes")) == 7.5
+    assert run.of(RunMeasure.parse("rounds-until-loss=0.29")) == 1
 
 
 def test_seeds_that_miss_the_target_are_counted_and_leave_no_mean():

@@ -10,7 +10,7 @@ from scipy import stats
 
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
 from fedbus.tools.experiments.measures import FINAL, LOSS, PLAIN, POINTS
-from fedbus.tools.experiments.paired import detectable, paired_difference, pairs_to_detect
+from fedbus.tools.experiments.paired import PairedDifference, detectable, paired_difference, pairs_to_detect
 from fedbus.tools.experiments.paired_text import column_texts, interval_text, verdict_text
 
 
@@ -112,3 +112,13 @@ def test_seeds_that_change_nothing_give_no_interval_and_no_winner(rounding: floa
     difference = paired_difference([0.9] * 3, [0.91, 0.91, 0.91 + rounding])
     assert interval_text(difference, POINTS) == "+1.0 points"
     assert verdict_text(difference, FINAL, ACCURACY).startswith("B - A is +1.0 points with all 3 seeds")
+
+
+def test_one_seed_gives_a_difference_and_the_unit_does_not_decide_whether_seeds_differ():
+    assert paired_difference([0.5], [0.75]) == PairedDifference(pairs=1, mean=0.25, deviation=0)
+    assert paired_difference([1e-8] * 3, [2e-8, 2.1e-8, 2.2e-8]).is_shown
+    assert not paired_difference([1e3] * 3, [1001, 1001, 1001.00001]).is_shown
+
+
+def test_the_number_of_seeds_to_suggest_has_both_limits():
+    assert [pairs_to_detect(difference, deviation=1) for difference in (100, 1e-4)] == [3, None]

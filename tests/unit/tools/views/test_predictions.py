@@ -7,7 +7,14 @@ import pytest
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import ScoredRound
-from fedbus.tools.views.predictions import compared, predicted_rounds, predictions_of, sample_of
+from fedbus.tools.views.predictions import (
+    Compared,
+    compared,
+    predicted_rounds,
+    predictions_of,
+    sample_of,
+    with_true_label,
+)
 from tests.support.builders import ANY_REF, BASE_REF, assigned, submitted
 
 
@@ -47,3 +54,18 @@ def test_only_honest_users_with_examples_on_the_server_are_compared() -> None:
     ]
     assert list(predictions_of(events, BASE_REF.sha256, {"hostile"})) == ["plain"]
     assert predictions_of(events, "another model", ()) == {}
+
+
+def test_the_first_update_counts_and_other_examples_are_not_compared() -> None:
+    before = predictions_of([assigned("a"), update("a", 1, 2), update("a", 0, 0)], BASE_REF.sha256, ())
+    assert [each.before for each in compared(before, before)] == [1, 2]
+    other = assigned("a").model_copy(update={"shard": BASE_REF})
+    assert compared(before, predictions_of([other, update("a", 1, 2)], BASE_REF.sha256, ())) == []
+
+
+@pytest.mark.parametrize(("truth", "label", "wrong_label"), [([0, 5], 5, 3), ([0, 3], 3, None), ([0], 3, None)])
+def test_a_label_that_is_wrong_on_purpose_gives_way_to_the_truth(
+    truth: list[int], label: int, wrong_label: int | None
+) -> None:
+    example = with_true_label(Compared("a", ANY_REF, at=1, label=3, before=0, after=5), {"a": truth})
+    assert (example.label, example.wrong_label) == (label, wrong_label)

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -163,3 +164,11 @@ def test_a_distribution_contains_every_user_and_is_ordered(users: list[tuple[flo
     assert found.worst_tenth <= found.mean + 1e-12
     assert found.mean <= found.best_tenth + 1e-12
     assert min(accuracies) - 1e-12 <= found.weighted_mean <= max(accuracies) + 1e-12
+
+
+def test_a_user_with_an_equal_accuracy_is_neither_better_nor_worse():
+    results = results_of([0.5, 0.25, 0.5, 0.75], [0.5, 0.5, 0.75, 0.25], [1, 2, 3, 4])
+    summary = summary_of(replace(results, alone=np.array([0.75, 0.5, 0.125, 1])))
+    assert (summary.better, summary.worse, summary.better_than_alone, summary.worse_than_alone) == (2, 1, 1, 2)
+    assert [each.weighted_mean for each in (summary.before, summary.after, summary.alone)] == [0.55, 0.475, 0.6125]
+    assert [tuple(user.model_dump().values()) for user in summary.lowest] == [("u003", 4, 0.75, 0.25, 1)]

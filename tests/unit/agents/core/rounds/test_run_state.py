@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from fedbus.agents.core.learning.limits import LARGEST_VALUE, value_bound
 from fedbus.agents.core.rounds.intents import AssignTasks, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.run_state import RunState, quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of, task_spec
@@ -16,9 +17,11 @@ from fedbus.agents.core.schemas.events import (
     RoundStarted,
     RunFinished,
 )
-from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.results import ForkedFrom, Score
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, QuorumSpec, StragglerSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
 from tests.support.builders import (
     ANY_REF,
     BASE_REF,
@@ -272,3 +275,102 @@ def test_the_spec_combines_config_and_plan() -> None:
     training = run.state.started.config.training
     assert (spec.run, spec.round, spec.base_model, spec.optimizer) == (RUN, 1, BASE_REF, None)
     assert (spec.learning_rate, spec.epochs, spec.encoding) == (plan.learning_rate, training.epochs, training.encoding)
+
+
+TEN_USERS = tuple(f"u{index}" for index in range(10))
+
+
+def run_of_ten(origin: ForkedFrom | None = None, **settings: object) -> Run:
+    """Return a run of nine rounds whose users have their labels."""
+    run = Run()
+    started = run_started(config(rounds=9, users=10).model_copy(update=settings))
+    run.state = RunState(started.model_copy(update={"forked_from": origin}), TEN_USERS)
+    return run.fold(*map(labelled, TEN_USERS))
+
+
+@pytest.mark.parametrize(
+    ("request_", "users", "quorum", "deadline_s"),
+    [({}, 8, 6, 70), ({"fraction": 0.31}, 4, 3, 70), ({"quorum": 0.3}, 8, 3, 70), ({"deadline_s": 5}, 8, 6, 5)],
+)
+def test_a_request_overrides_each_setting_of_the_run_by_itself(
+    request_: dict[str, float], users: int, quorum: int, deadline_s: float
+) -> None:
+    run = run_of_ten(fraction=0.8, quorum=QuorumSpec(fraction=0.75, deadline_s=70))
+    plan = run.fold(RoundStarted(run=RUN, round=1, **request_)).state.decide()
+    assert (len(plan.users), plan.quorum, plan.deadline_s) == (users, quorum, deadline_s)
+
+
+def test_a_product_that_is_whole_but_for_rounding_is_not_rounded_up() -> None:
+    state = Run(fraction=0.07, users=tuple(f"u{index}" for index in range(100))).state
+    assert (len(state.picked(1)), quorum_of(0.07, 100), quorum_of(1e-12, 3)) == (7, 7, 1)
+
+
+@pytest.mark.parametrize("drop", [False, True])
+def test_a_fork_of_a_fork_repeats_the_users_seeds_stragglers_and_rate_of_the_original_round(drop: bool) -> None:
+    changes = {"epochs": 20, "batch_size": 4, "stragglers": StragglerSpec(fraction=0.5, drop=drop)}
+    settings = {"fraction": 0.6, "training": config().training.model_copy(update=changes)}
+
+    def round_of(run: Run, number: int) -> tuple[object, ...]:
+        plan = run.fold(RoundStarted(run=RUN, round=number)).state.decide()
+        tasks = run.fold(plan.planned(ANY_REF, START)).state.decide().tasks
+        return plan.learning_rate, plan.server_state, [(task.user, task.seed, task.epochs) for task in tasks]
+
+    momenta = ref_of(b"momenta")
+    original = run_of_ten(**settings).fold(*(event for number in range(1, 5) for event in done(number)))
+    original.fold(published(5).model_copy(update={"server_state": momenta}))
+    fork = run_of_ten(ForkedFrom(run="middle", round=2, earlier_rounds=3, server_state=momenta), **settings)
+    assert round_of(fork, 1) == round_of(original, 6)
+
+
+def test_the_first_labels_of_a_user_count_and_the_heaviest_user_bounds_the_values() -> None:
+    users = tuple(f"u{index}" for index in range(100))
+    run = Run(users=users).fold(labelled("u0", [1] * 30_000 + [None] * 50), *map(labelled, users))
+    plan = run.fold(RoundStarted(run=RUN, round=1)).state.decide()
+    assert plan.largest_value == value_bound(100, 30_000) < LARGEST_VALUE
+
+
+@pytest.mark.parametrize(("buffer", "request_", "quorum"), [(2, {}, 2), (None, {}, 6), (2, {"quorum": 0.5}, 3)])
+def test_an_asynchronous_round_fills_up_the_open_tasks_with_free_users(
+    buffer: int | None, request_: dict[str, float], quorum: int
+) -> None:
+    run = run_of_ten(fraction=0.6, asynchronous=AsynchronousSpec(buffer=buffer, period_s=5))
+    busy = TEN_USERS[:4]
+    run.fold(*map(assigned, busy), *done(1), RoundStarted(run=RUN, round=2, **request_))
+    plan = run.state.decide()
+    assert (len(plan.users), plan.carried, plan.quorum) == (2, 4, quorum)
+    assert not set(plan.users) & set(busy)
+
+
+def test_a_round_can_be_requested_only_next_or_one_ahead_of_a_running_one() -> None:
+    run = Run(rounds=3)
+
+    def allowed() -> list[int]:
+        return [number for number in range(1, 6) if run.state.rejection_reason(number) is None]
+
+    for events, numbers in (
+        ((), [1]),
+        (done(1)[:1], [1, 2]),
+        (done(1), [1, 2]),
+        ((*done(2), *done(3)[:1]), [1, 2, 3]),
+        ((RoundFailed(run=RUN, round=3, reason="too few"),), []),
+    ):
+        run.fold(*events)
+        assert allowed() == numbers
+
+
+def test_a_closed_round_gets_no_further_tasks() -> None:
+    run = Run().fold(*map(labelled, USERS), *done(1)[:2], assigned("u0"), closed(1))
+    assert run.state.decide() is None
+
+
+@pytest.mark.parametrize(
+    ("chosen", "sums"), [(ref_of(b"model 1"), b"sums 1"), (BASE_REF, b"sums 0"), (ANY_REF, b"sums 3")]
+)
+def test_going_back_to_a_solved_head_goes_back_to_its_class_sums(chosen: Ref, sums: bytes) -> None:
+    run = run_of_ten(strategy="class-sums")
+    run.state.started = run.state.started.model_copy(update={"server_state": ref_of(b"sums 0")})
+    for number in (1, 2, 3):
+        refs = {"model": ref_of(b"model %d" % number), "server_state": ref_of(b"sums %d" % number)}
+        run.fold(published(number).model_copy(update=refs))
+    plan = run.fold(RoundStarted(run=RUN, round=4, base_model=chosen)).state.decide()
+    assert (plan.base_model, plan.server_state) == (chosen, ref_of(sums))

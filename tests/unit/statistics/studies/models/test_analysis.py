@@ -8,6 +8,7 @@ import statsmodels.formula.api as smf
 from statsmodels.genmod.families import Binomial, Poisson
 from statsmodels.stats.anova import anova_lm
 
+from fedbus.statistics.studies.models import likelihoods
 from fedbus.statistics.studies.models.analysis import ModelAnalysis
 from fedbus.statistics.studies.models.design import design_columns, design_width
 from fedbus.statistics.studies.models.state import ModelState
@@ -248,3 +249,13 @@ def test_poisson_gives_risk_ratios_only_for_single_events_without_an_offset():
     assert "too wide" in plain.notes[0]
     assert not robust.notes
     assert fitted(TABLE, "poisson").ratio == fitted(table, "poisson", offset=OFFSET).ratio == "rate ratio"
+
+
+def test_a_site_adds_all_its_blocks_of_rows_and_pearson_weights_each_residual(monkeypatch):
+    monkeypatch.setattr(likelihoods, "BLOCK_ROWS", 70)
+    table = TABLE.assign(visits=5 * TABLE.visits)
+    result = fitted(table, "poisson", "age", offset=OFFSET)
+    expected = pooled(table, "poisson", "age")
+
+    assert_same(estimates_of(result), expected.params, expected.bse)
+    assert f" {expected.pearson_chi2 / expected.df_resid:.1f} " in result.notes[0]
