@@ -67,6 +67,25 @@ def test_json_that_leaves_a_doubt_gives_no_labels(images: int, text: str) -> Non
     assert (reply.raw_labels, reply.failure, reply.not_json) == (None, "failed", False)
 
 
+@pytest.mark.parametrize(
+    ("images", "choice", "raw_labels", "failure", "not_json"),
+    [
+        (1, {"message": {"content": "cat"}}, ("cat",), "", True),
+        (2, {"message": {"content": "cat"}}, None, "failed", True),
+        (1, {"message": {"content": "cat"}, "finish_reason": "length"}, None, "failed", False),
+        (1, {"message": {"content": "A long tale"}, "finish_reason": "length"}, ("A long tale",), "", True),
+        (1, {"message": {"content": None}}, None, "failed", True),
+        (1, {"message": {"content": "cat", "refusal": "No"}}, None, "refused", False),
+        (1, {"message": {"content": "cat"}, "finish_reason": "content_filter"}, None, "refused", False),
+    ],
+)
+def test_plain_text_names_a_class_only_if_it_is_whole_and_about_one_image(
+    images: int, choice: object, raw_labels: tuple[str] | None, failure: str, not_json: bool
+) -> None:
+    reply = read_reply(json.dumps({"choices": [choice]}).encode(), images, PROMPT)
+    assert (reply.raw_labels, reply.failure, reply.not_json) == (raw_labels, failure, not_json)
+
+
 def test_a_draft_in_the_thoughts_about_one_image_is_not_its_label() -> None:
     assert reply_to(1, '<think>I must write {"image_1": "CLASS"}</think>dog').raw_labels == ("dog",)
 

@@ -18,6 +18,7 @@ CODED = Table(
         "Blood pressure": np.array([0, -9, 120, -999.9], np.float32),
         "children": np.array(["0", "-9.0", "2", "3"], object),
         "town": np.array(["Ulm", "-9", "Oslo", "Bern"], object),
+        "member": np.array(["yes", "no", "no", "yes"], object),
         "label": np.array([0.0, -9, 1, 1]),
     },
 )
@@ -32,7 +33,7 @@ MARKED = Table("t.csv", {name: np.array([*marks], float) for name, marks in MARK
         (["−9", "blood Pressure=0"], {"Blood pressure": [0, 1], "children": [1]}),
         ("-999.9", {"Blood pressure": [3]}),
         (["label=-9"], {"label": [1]}),
-        (["7"], {}),
+        (["7", "member=0"], {}),
     ],
 )
 def test_a_code_empties_only_its_own_numbers(codes: list[str], emptied: dict[str, list[int]]) -> None:
@@ -60,7 +61,8 @@ def test_a_joined_label_replaces_its_columns_and_leaves_unmarked_rows_empty() ->
     table = with_joined_label(MARKED, "dog+cat")
     assert [*table.columns] == ["smokes", "fox", "tame", "age", "dog+cat"]
     assert table.columns["dog+cat"].tolist() == ["cat", "dog", "dog", ""]
-    assert with_joined_label(table, "dog+cat") is table
+    for label in ("dog+cat", "fox", "wolf", None):
+        assert with_joined_label(table, label) is table
     for label, problem in {"dog+tame": "several", "dog+age": "other values", "dog+wolf": "wolf"}.items():
         with pytest.raises(TableError, match=problem):
             with_joined_label(MARKED, label)

@@ -68,6 +68,13 @@ def test_a_change_resets_only_what_depends_on_it(
     assert flat(merge_settings(earlier, Draft(changes)).as_tables()) == kept | flat(changes)
 
 
+def test_none_stands_for_the_default_and_an_api_model_outlasts_the_same_labeller() -> None:
+    labelling = {"provider": "openai"}
+    earlier = config_of(rounds=7, training={"epochs": 3}, labelling=labelling | {"model": "llava"})
+    later = config_of(earlier, rounds=None, training={"epochs": None}, labelling=labelling)
+    assert later.model_dump() == config_of(labelling=labelling | {"model": "llava"}).model_dump()
+
+
 @pytest.mark.parametrize("is_chosen", [False, True])
 def test_only_values_that_nobody_has_chosen_count_as_derived(is_chosen: bool) -> None:
     chosen = {"outlier_factor": 7.5, "training": {"learning_rate_decay": 0.6}}
