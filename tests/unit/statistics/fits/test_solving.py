@@ -8,6 +8,7 @@ from itertools import permutations
 import numpy as np
 import pytest
 from scipy import stats
+from statsmodels.discrete.discrete_model import MNLogit
 
 from fedbus.agents.core.learning import algebra
 from fedbus.agents.core.learning.calibration import pooled_calibration
@@ -244,6 +245,21 @@ def test_least_squares_gives_the_table_of_the_textbook_in_the_units_of_the_colum
     assert [usual_step(spread) for spread in (0.31, 0.32, 3.1, 3.2)] == [0.1, 1, 1, 10]
 
 
+def test_each_class_gets_its_own_effects_with_normal_intervals():
+    random = np.random.default_rng(0)
+    values = random.normal(3, 2, (150, 2))
+    labels = (values @ [[0, 0.4, -0.2], [0, -0.3, 0.1]] + random.gumbel(size=(150, 3))).argmax(axis=1)
+    formula = Formula(inputs=(Variable(name="a"), Variable(name="b")), label=Variable(name="kind", levels=tuple("xyz")))
+    effects = solve("linear", [Rows.of_encoded(formula, values, label=labels)])[1].effects
+
+    fit = MNLogit(labels, np.column_stack([np.ones(150), values])).fit(disp=False)
+    expected = [by_class.T.ravel() for by_class in (fit.params, fit.bse, fit.params - 1.959964 * fit.bse, fit.pvalues)]
+    found = [(each.estimate, each.standard_error, each.low, each.p_value) for each in effects]
+    np.testing.assert_allclose(np.transpose(found), expected, rtol=1e-3, atol=1e-4)
+    assert [each.outcome for each in effects] == [*"yyyzzz"]
+    assert all(each.p_value is None for each in solve("additive", [rows_of(0, "quantity", 60)])[1].effects)
+
+
 def test_one_newton_step_solves_ridge_regression_from_anywhere():
     random = np.random.default_rng(0)
     design = random.normal(size=(12, 3))
@@ -334,3 +350,28 @@ def test_the_weights_of_penalties_take_the_step_of_fellner_and_schall():
     assert found == pytest.approx({"bends": expected(3, bends), "slopes": expected(0.5, slopes)})
     for factor, limit in ((0, 1e5), (1e6, 1e-2)):
         assert set(penalties.updated(weights, factor * coefficients, covariance, 1.7).values()) == {limit}
+
+
+def test_the_effects_of_an_additive_model_add_up_to_its_predictions():
+    random = np.random.default_rng(0)
+    dose = random.integers(1, 6, 120)
+    smokes = random.random(120) < 0.8
+    ward = random.choice(3, 120, p=[0.2, 0.5, 0.3])
+    inputs = (
+        Variable(name="dose", centre=3),
+        Variable(name="smokes", is_yes_no=True),
+        Variable(name="ward", levels=("a", "b", "c")),
+    )
+    values = np.column_stack([dose, smokes, np.eye(3)[ward]])
+    is_ill = random.logistic(abs(dose - 2) + smokes - ward - 1) > 0
+    rows = Rows.of_encoded(Formula(inputs=inputs, label=ILL), values, label=is_ill)
+    model, result, _ = solve("additive", [rows])
+    effects = {(each.column, each.level): each.estimate for each in result.effects}
+
+    # A reference has no line, or the effect 0.
+    by_column = [
+        [effects.get((variable.name, variable.text(value)), 0) for value in column]
+        for variable, column in zip(inputs, rows.columns.astype(int).tolist(), strict=False)
+    ]
+    np.testing.assert_allclose(effects["", ""] + np.sum(by_column, axis=0), model.predictors(rows)[0], atol=1e-9)
+    assert [(each.kind, each.reference) for each in result.effects if each.column == "smokes"] == [("level", "no")]

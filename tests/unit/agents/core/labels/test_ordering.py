@@ -32,7 +32,7 @@ def test_each_chosen_photo_covers_most_of_what_seen_and_earlier_ones_have_left(p
     closeness = similarity.to_landmarks(np.arange(photos))
     known = [3, 7]
     chosen = covering(similarity, needs, np.array(known))
-    assert len(set(chosen) - set(known)) == min(CHOSEN, photos - len(known))
+    assert len(chosen) == len(set(chosen) - set(known)) == min(CHOSEN, photos - len(known))
     for photo in chosen:
         coverage = np.maximum(closeness, closeness[known].max(axis=0)) @ needs
         assert coverage[photo] == pytest.approx(coverage.max(), abs=1e-4)

@@ -28,7 +28,7 @@ def test_scores_are_restored_from_an_evaluation() -> None:
     assert scores_in(evaluated, details_of(CLASSES, BASE, UPDATED)) == (BASE, UPDATED)
 
 
-@pytest.mark.parametrize("confusion", [((1, 2),), ((1,), (2,)), ((0, 0), (0, 0)), ()])
+@pytest.mark.parametrize("confusion", [((1, 2),), ((1,), (2,)), ((1, 2), (3,)), ((0, 0), (0, 0)), ()])
 def test_an_invalid_confusion_matrix_is_rejected(confusion: tuple[tuple[int, ...], ...]) -> None:
     evaluated = evaluation_of("r", 2, "0" * 64, BASE, UPDATED, ANY_REF)
     details = details_of(CLASSES, BASE, UPDATED)

@@ -59,13 +59,14 @@ def test_a_round_with_few_updates_withstands_as_many_hostile_ones_as_they_allow(
             np.testing.assert_array_equal(next_model(strategy, updates, **settings), expected)
 
 
-def test_bulyan_averages_the_values_nearest_to_the_median_if_hostile_users_send_the_same_value() -> None:
+@pytest.mark.parametrize("count", [7, 11])
+def test_bulyan_averages_the_values_nearest_to_the_median_if_hostile_users_send_the_same_value(count: int) -> None:
     values = np.random.default_rng(0).normal(size=(15, 500)).astype(np.float32)
     values[:4] = -0.3
     values.sort(axis=0)
     distances = np.abs(values - np.median(values, axis=0))
-    nearest = np.take_along_axis(values, np.argsort(distances, axis=0, kind="stable")[:7], axis=0)
-    np.testing.assert_allclose(mean_near_median(values, 7), nearest.mean(axis=0, dtype=np.float64), atol=1e-7)
+    nearest = np.take_along_axis(values, np.argsort(distances, axis=0, kind="stable")[:count], axis=0)
+    np.testing.assert_allclose(mean_near_median(values, count), nearest.mean(axis=0, dtype=np.float64), atol=1e-7)
 
 
 def test_distances_are_those_of_the_updates_whatever_their_sizes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -131,3 +132,16 @@ def test_multi_krum_keeps_all_but_the_hostile_updates_by_default(
     kept = np.argsort(squares[:, : neighbours + 1].sum(axis=1))[: neighbours + 2]
     settings = {} if hostile is None else {"hostile": hostile}
     np.testing.assert_allclose(next_model("multi-krum", updates, **settings), updates[kept].mean(axis=0), rtol=1e-6)
+
+
+def test_centred_clipping_keeps_no_momentum_for_running_statistics() -> None:
+    parent, model, centre = np.zeros((3, 2), np.float32)
+    step = Step(2, parent, {"centre": np.float32([3, 100])}, model, {"centre": centre}, statistics=slice(1, 2))
+    create_strategy("centred-clipping", {"radius": 1}).step(stored([np.float32([3, 4])]), step)
+    assert model.tolist() == [3, 1]
+
+
+@pytest.mark.parametrize("strategy", ["krum", "multi-krum", "bulyan", "centred-clipping"])
+def test_equal_updates_give_that_update(strategy: str) -> None:
+    for update in np.float32([[0, 0], [1, -2]]):
+        np.testing.assert_array_equal(next_model(strategy, [update] * 3), update)

@@ -407,3 +407,13 @@ def test_fednova_takes_a_stale_update_with_the_learning_rate_and_the_steps_of_it
     pull = 2.0 * 0.1 / 0.5**2
     normaliser = (1 - (1 - pull) ** steps) / pull
     np.testing.assert_allclose(aggregation.made(bytes(16), None).model, 0.5 * steps / normaliser, rtol=1e-5)
+
+
+@pytest.mark.parametrize(
+    ("proximal", "momentum", "is_refused"), [(0, 0.5, False), (3.9, 0, False), (4, 0, True), (1, 0.5, True)]
+)
+def test_fednova_refuses_a_training_whose_steps_it_cannot_count(
+    proximal: float, momentum: float, is_refused: bool
+) -> None:
+    training = config().training.model_copy(update={"learning_rate": 0.25, "proximal": proximal, "momentum": momentum})
+    assert bool(create_strategy("fednova", {}).conflict_with_training(training)) == is_refused

@@ -5,6 +5,7 @@ from itertools import count
 import numpy as np
 import pytest
 import statsmodels.formula.api as smf
+from scipy import stats
 from statsmodels.genmod.families import Binomial, Poisson
 from statsmodels.stats.anova import anova_lm
 
@@ -66,6 +67,11 @@ def test_adjusted_crude_and_clustered_estimates_equal_the_pooled_ones(family, by
     robust = pooled(TABLE, family, terms, cov_type="cluster", cov_kwds={"groups": TABLE.id})
     assert_same(estimates_of(clustered), robust.params, robust.bse * without_hc1)
     assert [test.subject for test in clustered.term_tests] == ["arm", "age"]
+    age = clustered.coefficients[-1].estimate
+    quantile = stats.t.ppf(0.975, 200 - 1) if family == "gaussian" else stats.norm.ppf(0.975)
+    assert (age.high - age.value) / age.standard_error == pytest.approx(quantile)
+    assert (result.clusters, clustered.clusters) == (None, 200)
+    assert result.events == (None if family == "gaussian" else TABLE[OUTCOMES[family]].sum())
 
 
 def test_cox_with_strata_clusters_and_an_offset_equals_r():
