@@ -479,6 +479,14 @@ async def test_a_correction_follows_its_photo_to_another_model_and_back(
     assert next_run() == {1: "apple"}
 
 
+async def test_a_correction_follows_a_photo_that_was_renamed_and_prepared_for_another_model(next_run: NextRun) -> None:
+    correct_on_page(await listed(PHOTOS), PHOTOS[1], "leek")
+    others = [photo._replace(file=f"new/{photo.file}") for photo in random_photos(len(PHOTOS), side=48)]
+    assert next_run(others) == {1: "leek"}
+    correct_on_page(await listed(others, run=2), others[1], "apple")
+    assert next_run(others) == {1: "apple"}
+
+
 @pytest.mark.parametrize("spot", [32, 2], ids=["another scene", "the same camera"])
 async def test_another_photo_with_the_same_name_gets_no_correction(next_run: NextRun, spot: int) -> None:
     def taken(number: int, seed: int) -> LabelledPhoto:
