@@ -85,7 +85,6 @@ class VisitorRound(RoundState):
             return super().next_decision_at()
         if self.quorum_at is None:
             return None
-        # The period counts from the round's opening, which is ``deadline_s`` before its deadline.
-        period_end = self.planned.deadline + timedelta(seconds=self.period_s - self.planned.deadline_s)
+        period_end = self.planned.time_after(self.period_s)
         grace_end = self.quorum_at + timedelta(seconds=self.quorum_spec.grace_s)
         return max(period_end, grace_end)

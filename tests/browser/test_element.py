@@ -132,6 +132,13 @@ async def test_the_example_takes_part_and_learns(school: School, browser: Browse
         await upload(page, "cat", pictures("sneaker")[:10])
         await upload(page, "dog", [NOT_A_PICTURE, *pictures("trouser")[:11]])
         await expect(page.get_by_role("alert")).to_contain_text("cannot read “<b>notes.png”")
+        thumbnails = card(page, "dog").locator("[part~=thumbnail]")
+        titles = "nodes => nodes.map((node) => node.title)"
+        before = await thumbnails.evaluate_all(titles)
+        for name in ("Remove trouser-4.png", "Remove trouser-3.png", "Undo removal", "Undo removal"):
+            await button(page, name).press("Enter")
+        assert await thumbnails.evaluate_all(titles) == before
+        await expect(button(page, "Undo removal")).to_be_hidden()
         await button(page, "Remove trouser-3.png").click()
         assert (await state(page))["examples"] == {"cat": 10, "dog": 10}
         await train(page)

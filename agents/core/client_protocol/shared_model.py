@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunFinished, RunStarted, UpdateSubmitted
-from fedbus.agents.core.schemas.shared_model import Places, SharedModel, Standing
+from fedbus.agents.core.client_protocol.open_places import OpenPlaces
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted
+from fedbus.agents.core.schemas.shared_model import SharedModel, Standing
 from fedbus.agents.core.views.best import Contenders, contenders_with
 from fedbus.agents.core.views.dropped_rounds import dropped_rounds
 from fedbus.agents.core.views.model_choice import ModelChoice
@@ -23,8 +24,7 @@ class ModelInUse:
     def __init__(self, started: RunStarted) -> None:
         self._started = started
         self._choice = ModelChoice(started)
-        self._visitors: set[str] = set()
-        """The clients with an update in the newest planned round, whose number is ``_choice.planned``."""
+        self._places = OpenPlaces(started.config)
         self._trained: Contenders = ()
         """The trained models that can still turn out to be the result."""
         self._unlearned: tuple[int, ...] = ()
@@ -32,17 +32,12 @@ class ModelInUse:
     def fold(self, data: Payload) -> None:
         """Apply the run's next event."""
         match data:
-            # A new round opens with all its places free. ``_choice`` does not know of it until the last line.
-            case RoundPlanned() if data.round > self._choice.planned:
-                self._visitors.clear()
-            # A visitor's update fills a place, unless it is late and belongs to an earlier round.
-            case UpdateSubmitted() if data.round == self._choice.planned:
-                self._visitors.add(data.client)
             case ModelEvaluated() if data.round > 0:
                 self._trained = contenders_with(data, self._trained, with_base=False)
             case RunFinished():
                 self._unlearned = data.unlearned
         self._choice.fold(data)
+        self._places.fold(data)
 
     def described(self, *, is_open: bool, visitors: Iterable[str] = ()) -> SharedModel:
         """Return the response for a page with these pseudonyms. ``is_open`` is false once the run has ended."""
@@ -50,15 +45,12 @@ class ModelInUse:
         choice = self._choice
         number = choice.round if is_open else self._final_round()
         model = choice.models[number]
-        places = Places(
-            round=choice.planned, count=config.users, taken=len(self._visitors), max_examples=config.images_per_user
-        )
         return SharedModel(
             artifacts=self._started.artifacts,
             weights=choice.weights if number == choice.round else model.weights,
             round=number,
             is_open=is_open,
-            places=places if is_open and config.population.takes_places else None,
+            places=self._places.described() if is_open and config.population.takes_places else None,
             answers=model.answers if config.population.shares_model else None,
             trusted=model.head.trusted if model.head else 0,
             unlearned=self._unlearned,

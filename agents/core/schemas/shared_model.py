@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pydantic import Field
+from pydantic import AwareDatetime, Field
 
 from fedbus.agents.core.schemas.class_sums import ClassIndices
 from fedbus.bus.schemas.values import Frozen, Name, Ref, optional
@@ -15,6 +15,12 @@ class Places(Frozen):
     count: int = Field(ge=1, description="number of its places")
     taken: int = Field(ge=0, description="places that have an update")
     max_examples: int = Field(ge=1, description="most examples that a visitor trains for one update")
+    missing: int | None = optional(
+        None, "further visitors without whom the round cannot close; if absent, one for each free place", ge=0
+    )
+    period_end: AwareDatetime | None = optional(
+        None, "only while a period keeps the round open: the time from which it closes if no visitor is missing"
+    )
 
 
 class Rounds(Frozen):

@@ -176,6 +176,8 @@ export interface VisitorStatus {
    */
   readonly model: 'waiting' | 'coming' | 'withheld' | 'here' | null;
   readonly missing: number;
+  /** In a run with a period, the time by which the round ends if no visitor is `missing` then, as in `Date.now()`. */
+  readonly dueAt: number | null;
   /** Why further answers cannot count: the run is over, or its protection allows this browser no more. */
   readonly end: 'over' | 'spent' | null;
 }
@@ -194,7 +196,7 @@ export interface VisitorState {
   readonly pseudonyms: readonly string[];
   /** False if the browser refuses storage, so that the examples last only until the page closes. */
   readonly isStored: boolean;
-  /** The number of visitors for whom the round is waiting. */
+  /** The number of further visitors without whom the round cannot end. */
   readonly missing: number;
   /** The round that has made the shared model. It falls if the operator goes back. */
   readonly model: number;

@@ -1,7 +1,11 @@
 import { describe, expect, test } from 'vitest';
 import { CountOnce } from '../../src/package/visitor/count_once';
+import { Kept } from '../../src/package/visitor/kept';
 import { relabel } from '../../src/package/visitor/ledger_edits';
+import { review } from '../../src/package/visitor/review';
+import { examplesOf } from '../../src/package/visitor/status';
 import { TrainRepeatedly } from '../../src/package/visitor/train_repeatedly';
+import type { SharedModel } from '../../src/schemas/generated/gateway';
 import { Browser, idOf } from './browser_with_ledger';
 
 describe('with class sums', () => {
@@ -162,6 +166,44 @@ describe.each([
     expect(models).toEqual(['coming', 'withheld', 'here']);
   });
 
+  test('with a period, the status names the time and the visitors that the quorum lacks', async () => {
+    const browser = open();
+    const update = browser.answer('a1').send();
+    const textWith = (missing: number, periodEnd: Date): string => {
+      browser.model = { places: { ...browser.places, count: 9, missing, period_end: periodEnd.toISOString() } };
+      return browser.shown.text.replace(/.*arrived\. /, '').replace(/\s/g, ' ');
+    };
+    const [past, future] = [new Date(0), new Date(2999, 0, 1, 14, 29, 10)];
+    expect(textWith(1, future)).toBe('The next model is due by 2:30 PM, if 1 more visitor takes part.');
+    expect(textWith(0, future)).toBe('The next model is due by 2:30 PM.');
+    expect(textWith(1, past)).toBe('The next model is waiting for 1 more visitor.');
+    expect(textWith(0, past)).toBe('The next model is being made.');
+    browser.model = {};
+    await browser.endRound(update);
+    expect(textWith(2, future)).toBe('The new model is here.');
+  });
+
+  test('a receipt settles no update that another tab has sent meanwhile with a new token', async () => {
+    const browser = open();
+    browser.answer('a1').send();
+    const before = structuredClone(browser.ledger);
+    const model = async () => ({ places: { round: 2 }, standings: [] }) as unknown as SharedModel;
+    const gateway = { token: 'token', model, receipt: async () => ({ is_final: true, counted: {} }) };
+    const { edit } = await review(gateway, 'run', before);
+    browser.token = 'new';
+    browser.answer('b1').send();
+    edit(browser.ledger);
+    expect(browser.ledger.updates.map(({ outcome }) => outcome)).toEqual(['missed', 'accepted']);
+  });
+
+  test('without a gateway, an unsent answer of a finished run does not seem to wait', () => {
+    const { ledger } = open().answer('a1');
+    const contents = new Map([[idOf('a'), { example: 'a', shard: new Uint8Array() }]]);
+    const stateIn = (round: number | null) =>
+      examplesOf({ ledger: { ...ledger, round }, contents, hasStorage: true })[0]!.state;
+    expect([stateIn(0), stateIn(null)]).toEqual(['waiting', 'lost']);
+  });
+
   test('before the first round, an answer waits for that, and not for other visitors', () => {
     const browser = open().answer('a1');
     browser.places.round = 0;
@@ -195,6 +237,20 @@ test('the ledger forgets the oldest updates of deleted examples, and none of a k
     browser.ledger.entries.pop();
   }
   expect([browser.ledger.updates.length, browser.states, browser.totals]).toEqual([401, ['counted'], [402, 0]]);
+});
+
+test('a page of an earlier run refuses an answer that it cannot store', async () => {
+  const kept = new Kept('run', '2026');
+  const { ledger } = new Browser();
+  kept.ledger = { ...ledger, runStart: '2027' };
+  await expect(kept.change(() => ledger)).rejects.toMatchObject({ code: 'no_run' });
+  await kept.change((stored) => stored);
+  expect(kept.ledger).toBeNull();
+});
+
+test('a label cannot be changed while the classes are unknown', () => {
+  const { ledger } = new Browser().answer('a0');
+  expect(() => relabel(ledger, idOf('a'), '1', [])).toThrow('does not know the classes');
 });
 
 test('a label is changed to one of the stored classes, or to the level nearest to a number', () => {

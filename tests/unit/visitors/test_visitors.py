@@ -10,9 +10,11 @@ import pytest
 
 import fedbus
 from benchmarks.visitors.rounds import Crowd, in_groups
+from fedbus.agents.core.client_protocol.open_places import OpenPlaces
 from fedbus.agents.core.client_protocol.places import network_of
 from fedbus.agents.core.rounds.protection_notices import NoiseTooStrongError, check_protected_start
 from fedbus.agents.core.rounds.round_states import round_state
+from fedbus.agents.core.rounds.submissions import Rejection
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA, PACKAGES
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
@@ -63,6 +65,30 @@ def test_a_period_ends_only_with_the_quorum():
     assert round_with("a", **period).decide(YEARS_LATER) is None
     assert round_with("ab", **period).decide(START + timedelta(seconds=599)) is None
     assert round_with("ab", **period).decide(START + timedelta(seconds=600)).reason == "period"
+
+
+def places_after(clients: str, *later, quorum: int = 2, **settings):
+    """Return how many visitors a page takes as missing, and the end of the period."""
+    places = OpenPlaces(config_of(**settings))
+    updates = [submitted(f"p{at}").model_copy(update={"client": name}) for at, name in enumerate(clients)]
+    for data in (planned(3, quorum), *updates, *later):
+        places.fold(data)
+    return places.described().missing, places.described().period_end
+
+
+def test_pages_learn_what_the_quorum_lacks_and_when_the_period_ends():
+    period, end = {"asynchronous": {"period_s": 600}}, START + timedelta(seconds=600)
+    described = [places_after(clients, **period) for clients in ("", "aa", "ab", "abc")]
+    assert described == [(2, end), (1, end), (0, end), (0, None)]
+    assert places_after("ab", round_with("ab", 2, **period).decide(end), **period) == (0, None)
+    assert places_after("a", quorum=3, **period) == (2, None)
+    assert places_after("a") == (1, None)
+
+
+@pytest.mark.parametrize(("code", "missing"), [("digest", 1), ("duplicate", 0)])
+def test_a_visitor_is_missing_again_if_its_update_does_not_count(code, missing):
+    update = submitted("p1").model_copy(update={"client": "b"})
+    assert places_after("ab", Rejection(1, update, code, "why").as_event()) == (missing, None)
 
 
 def test_a_visitor_counts_once_even_if_several_gateways_give_it_places():

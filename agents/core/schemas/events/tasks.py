@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime, timedelta
 from typing import Annotated, Literal, Self
 
 from pydantic import AwareDatetime, Field
@@ -102,6 +103,10 @@ class RoundPlanned(RoundPayload):
         0, "only in fits and with class sums: number of 64-bit integers in an update", ge=0, le=MAX_SUMS
     )
     without: Removal | None = optional(None, "only with class sums: earlier labels that the round takes out")
+
+    def time_after(self, seconds: float) -> datetime:
+        """Return the time so many seconds after the round's opening."""
+        return self.deadline + timedelta(seconds=seconds - self.deadline_s)
 
     @property
     def values(self) -> int:

@@ -6,7 +6,7 @@ import type { About, Example, FedbusError } from '../client';
 import type { TEACHING } from '../words/english';
 import type { Wording } from '../words/wording';
 import type { Camera } from './camera';
-import { group, h, photoChooser } from './dom';
+import { button, group, h, photoChooser } from './dom';
 import { thumbnail, unreadable } from './example_view';
 import { parseLine } from './row_form';
 
@@ -44,14 +44,29 @@ export function linesCard(name: string, input: About['input'], wording: CardWord
   return { name, node, examples, count: () => lines().filter(Boolean).length };
 }
 
-/** Return a card that takes pictures from files or the camera. A click on a thumbnail removes its picture. */
+/** Return a card that takes pictures from files or the camera. A click on a thumbnail removes it, until an undo. */
 export function picturesCard(name: string, camera: Camera, wording: CardWording, onChange: OnChange): ClassCard {
   const { text } = wording;
   const node = group(wording.name(name), 'class');
   const pictures = new Map<Element, Blob>();
   const list = h('div', 'pictures');
+  /** The removed pictures, each with the thumbnail that followed it. One from the camera exists nowhere else. */
+  const removed: { item: HTMLElement; picture: Blob; next: Node | null }[] = [];
+
+  const restoreLast = (): void => {
+    const { item, picture, next } = removed.pop()!;
+    list.insertBefore(item, next);
+    pictures.set(item, picture);
+    undo.hidden = removed.length === 0;
+    if (undo.hidden) item.focus();
+    onChange();
+  };
+  const undo = button(text('undoRemove'), restoreLast, 'quiet');
+  undo.hidden = true;
 
   const remove = (item: HTMLElement): void => {
+    removed.push({ item, picture: pictures.get(item)!, next: item.nextSibling });
+    undo.hidden = false;
     // Move the focus first, or a visitor with a keyboard would lose it with the removed button.
     const neighbour = item.nextSibling ?? item.previousSibling ?? chooser;
     (neighbour as HTMLElement).focus();
@@ -86,6 +101,6 @@ export function picturesCard(name: string, camera: Camera, wording: CardWording,
     const shutter = camera.shutter((picture) => add([picture]), closed);
     preview.append(shutter);
   });
-  node.append(h('div', 'buttons', {}, chooser, opener), preview, list, h('small', 'drop', {}, text('drop')));
+  node.append(h('div', 'buttons', {}, chooser, opener), preview, list, h('small', 'drop', {}, text('drop')), undo);
   return { name, node, examples: () => [...pictures.values()], count: () => pictures.size };
 }

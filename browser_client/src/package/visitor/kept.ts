@@ -79,7 +79,11 @@ export class Kept {
       ? await resultOf<Ledger | FirstLedger | undefined>(store.get(this.key))
       : structuredClone(this.ledger);
     // A page that was opened during an earlier run must not delete the examples of the present one.
-    if (before && before.runStart > this.runStart) return { ledger: null, contents: new Map(), isChanged: false };
+    if (before && before.runStart > this.runStart) {
+      const hasAnswers = edit(null) !== null;
+      if (hasAnswers) throw new FedbusError('no_run', 'a later run has replaced this one', 'Reload the page.');
+      return { ledger: null, contents: new Map(), isChanged: false };
+    }
 
     // `edit` may change the ledger in place, so these two are taken first.
     const idsBefore = new Set(before?.entries.map(({ id }) => id));

@@ -46,10 +46,14 @@ export const notKept = (): FedbusError =>
 export function relabel(ledger: Ledger, id: string, label: string | number, classes = ledger.classes): void {
   const entry = ledger.entries.find((kept) => kept.id === id);
   if (entry === undefined) throw notKept();
+  if (classes.length === 0) {
+    const hint = 'Change the label while the page reaches its run, or delete the example.';
+    throw new FedbusError('labels', 'the browser does not know the classes of this run', hint);
+  }
   let index = classes.indexOf(label as string);
   // The classes of a regression are named after its levels.
   if (typeof entry.label === 'number') {
-    index = Number.isFinite(label) && classes.length > 0 ? nearest(classes.map(Number), label as number) : -1;
+    index = Number.isFinite(label) ? nearest(classes.map(Number), label as number) : -1;
   }
   if (index < 0) throw new FedbusError('labels', `the run has no label ${label}`, 'Give one of its classes by name.');
   addEntries(ledger, [{ id, label, index }]);

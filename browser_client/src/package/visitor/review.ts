@@ -35,7 +35,7 @@ export async function review(gateway: Server, run: string, before: Ledger | null
     const isOvertaken = ledger.round !== before.round && (ledger.round ?? Infinity) > (openRound ?? Infinity);
     // Another tab has stored newer facts in the meantime.
     if (isOvertaken) return;
-    for (const [round, receipt] of receipts) settle(ledger, round, receipt);
+    for (const [round, receipt] of receipts) settle(ledger, round, receipt, tokens);
     noteStandings(ledger, new Map(model.standings.map((standing, position) => [tokens[position]!, standing])));
     renewRepeated(ledger, before);
     noteRound(ledger, openRound);
@@ -43,10 +43,14 @@ export async function review(gateway: Server, run: string, before: Ledger | null
   return { model, edit };
 }
 
-/** Give the updates of a round their final outcome. If the receipt is not final, the next review fetches it again. */
-function settle(ledger: Ledger, round: number, receipt: Receipt): void {
+/**
+ * Give the updates of a round their final outcome. If the receipt is not final, the next review fetches it again.
+ * It covers only `tokens`, and another tab may have sent an update with a further one since the review began.
+ */
+function settle(ledger: Ledger, round: number, receipt: Receipt, tokens: readonly string[]): void {
   if (!receipt.is_final) return;
-  const unsettled = ledger.updates.filter((update) => update.round === round && isUnsettled(update));
+  const covered = ledger.updates.filter(({ token }) => token === null || tokens.includes(token));
+  const unsettled = covered.filter((update) => update.round === round && isUnsettled(update));
   const listed = unsettled.filter(({ place, sha256 }) => receipt.counted[place] === sha256);
   for (const update of unsettled) update.outcome = update.outcome === 'accepted' ? 'missed' : 'vanished';
   for (const update of listed) update.outcome = 'counted';

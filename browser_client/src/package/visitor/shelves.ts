@@ -19,7 +19,7 @@ export class Shelf {
   }
 
   get examples(): readonly KeptExample[] {
-    return examplesOf(this.#kept, /* maySend */ true);
+    return examplesOf(this.#kept);
   }
 
   get classes(): readonly string[] {

@@ -50,15 +50,17 @@ export function describe(
     answers = activity === 'queued' && isClosed(ledger!, rule, places!) ? 'nextRound' : activity;
   else if (count('lost') > 0) answers = 'lost';
   else if (count('arrived') > 0) answers = 'arrived';
-  const missing = places ? Math.max(0, places.count - places.taken) : 0;
+  const missing = places ? (places.missing ?? Math.max(0, places.count - places.taken)) : 0;
   // Report on the next model only once this visitor has nothing more to send in the current round.
   const isDoneForThisRound = answers === 'arrived' || answers === 'nextRound';
+  const next = isDoneForThisRound && isCurrent ? nextModel(ledger!, model, missing) : null;
   const status: VisitorStatus = {
     answers,
     arrived: count('arrived'),
     dropped: count('dropped'),
-    model: isDoneForThisRound && isCurrent ? nextModel(ledger!, model, missing) : null,
+    model: next,
     missing,
+    dueAt: next !== null && needsOpenRound(ledger!, places) ? dueAt(places) : null,
     end: endOf(rule, model),
   };
   return {
@@ -77,19 +79,30 @@ export function describe(
 /** Return whether no round takes this visitor's answers now. Round 0 lasts until the operator starts the first. */
 const isClosed = (ledger: Ledger, rule: Rule, round: Round): boolean => round.round === 0 || rule.isFull(ledger, round);
 
-/** Return the state of the model that includes all answers which are not dropped or lost. */
-function nextModel(ledger: Ledger, model: SharedModel, missing: number): VisitorStatus['model'] {
-  const { places } = model;
-  const states = ledger.entries.map((entry) => stateOf(ledger, entry));
-  const isInNoModel = (state: AnswerState): boolean => {
+/** Return whether an answer that may still count is in no model yet. */
+function needsOpenRound(ledger: Ledger, places: SharedModel['places']): boolean {
+  return ledger.entries.some((entry) => {
+    const state = stateOf(ledger, entry);
     // Earlier versions noted an answer as counted while its round was open.
     if (state.name === 'counted') return places !== null && state.round >= places.round;
     return state.name !== 'dropped' && state.name !== 'lost';
-  };
-  if (states.some(isInNoModel)) {
+  });
+}
+
+/** Return when the round's period ends. Null if it has none, or if that is over, so that only visitors can be missing. */
+function dueAt(places: SharedModel['places']): number | null {
+  const end = places?.period_end ? Date.parse(places.period_end) : 0;
+  return end > Date.now() ? end : null;
+}
+
+/** Return the state of the model that includes all answers which are not dropped or lost. */
+function nextModel(ledger: Ledger, model: SharedModel, missing: number): VisitorStatus['model'] {
+  const { places } = model;
+  if (needsOpenRound(ledger, places)) {
     if (places === null || places.round === 0) return null;
     return missing > 0 ? 'waiting' : 'coming';
   }
+  const states = ledger.entries.map((entry) => stateOf(ledger, entry));
   const isShared = states.every((state) => state.name !== 'counted' || state.round <= model.round);
   if (isShared) return 'here';
   return model.awaits_score ? 'coming' : 'withheld';
@@ -103,8 +116,11 @@ function endOf(rule: Rule, model: SharedModel): VisitorStatus['end'] {
   return rule.isSpent ? 'spent' : null;
 }
 
-/** Return the stored examples in their public form. Those that still wait are lost unless the page `maySend`. */
-export function examplesOf({ ledger, contents }: Stored, maySend: boolean): KeptExample[] {
+/**
+ * Return the stored examples in their public form. Those that still wait are lost unless the page `maySend`. By default
+ * it may, unless a review has shown that the run is over.
+ */
+export function examplesOf({ ledger, contents }: Stored, maySend = ledger?.round !== null): KeptExample[] {
   return (ledger?.entries ?? []).map((entry) => {
     const { id, label } = entry;
     const stored = contents.get(id)!.example;

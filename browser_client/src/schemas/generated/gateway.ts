@@ -83,7 +83,14 @@ export const SiteState = record({
 export type SiteState = Checked<typeof SiteState>;
 
 /** The newest round of an open run with visitors. */
-export const Places = record({ round: integer(0), count: integer(1), taken: integer(0), max_examples: integer(1) });
+export const Places = record({
+  round: integer(0),
+  count: integer(1),
+  taken: integer(0),
+  max_examples: integer(1),
+  missing: optional(integer(0)),
+  period_end: optional(text()),
+});
 export type Places = Checked<typeof Places>;
 
 /** A range of rounds. */
