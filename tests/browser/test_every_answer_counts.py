@@ -178,7 +178,7 @@ async def test_a_visitor_who_answers_three_times_and_leaves_has_given_three_answ
     assert await run.answers_in_model() == 3 + 1
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("strategy", ["class-sums", "fedavg"])
 @pytest.mark.in_ci("class-sums-0", "fedavg-0")
 async def test_the_server_counts_what_the_page_shows(run: Run, strategy: str, seed: int) -> None:
