@@ -55,7 +55,7 @@ test('a round that only a half prefers is called chosen, and the newest model le
   view.rounds.set(2, { ...newRoundView(2), ...scored(0.6, 0.6) });
   expect(readingsOf(view, null, 'class names alone')).toMatchObject([
     { value: 0.6, alternatives: [{ name: 'class names alone', value: 0.3 }] },
-    { value: 0.4, label: 'accuracy of the chosen model: round 1' },
+    { value: 0.4, label: 'accuracy of the chosen model: round 1, on the test split' },
   ]);
   expect(readingsOf({ ...view, finished_at: '2026-01-01T00:00:00Z' }, null, 'class names alone')).toMatchObject([
     { value: 0.4, label: 'accuracy on the test split' },

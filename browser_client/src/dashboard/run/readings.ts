@@ -249,7 +249,8 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   // One half of the examples has selected the round, so another round can look better on all examples or on the report
   // half. The label then avoids the word "best".
   const mayLookWorse = isOutdone(view, best) || best.halves !== null;
-  const label = `${metric.name} of the ${mayLookWorse ? 'chosen' : 'best'} model: ${roundName(best.round)}`;
+  const where = best.halves === null ? '' : ', on the test split';
+  const label = `${metric.name} of the ${mayLookWorse ? 'chosen' : 'best'} model: ${roundName(best.round)}${where}`;
   return value === null ? [] : [reading({ ...evidence, shown: best }, { metric, value, examples: 0, label }, [])];
 }
 
