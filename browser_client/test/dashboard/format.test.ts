@@ -110,6 +110,12 @@ test('curves share their x values, and have gaps where they have no point', () =
     [1, null, 3, null],
     [null, 5, null, null],
   ]);
+  // A value of 0 is no gap, and 10 comes after 9.
+  expect(aligned([curve([[10, 0]]), curve([[9, -1]])])).toEqual([
+    [9, 10],
+    [null, 0],
+    [-1, null],
+  ]);
 });
 
 test('the axis of a run grows by ten rounds at a time, up to all its rounds', () => {

@@ -62,6 +62,16 @@ test('a question adds its option, or limits the choices of an option', () => {
   expect(withAskedField([], '', [])).toEqual([]);
 });
 
+test('a question without choices keeps an existing menu, and no question changes other fields', () => {
+  const fields = fieldsFor(summary);
+  expect(withAskedField(fields, 'label', [])).toEqual(fields);
+  expect(withAskedField(fields, 'label', ['age']).slice(1)).toEqual(fields.slice(1));
+  expect(withAskedField(fields.slice(1), 'label', [])).toMatchObject([
+    ...fields.slice(1),
+    { name: 'label', choices: [] },
+  ]);
+});
+
 test('photos have a model and a labeller, and only photos do', () => {
   const photos = { model: 'small', labeller: 'truth', models: ['small', 'a/vit'], labellers: ['truth', 'openai'] };
   const images = { kind: 'images', label: '', source_columns: [], photos } as unknown as DataSummary;

@@ -143,6 +143,22 @@ def test_changing_the_optimizer_model_resets_adamw(build: Build) -> None:
     assert np.array_equal(trainer.parameters(), alone)
 
 
+def test_a_task_depends_on_its_learning_rate_and_on_no_earlier_task(build: Build) -> None:
+    _, _, trainer = build("head", **ADAMW)
+    start = trainer.parameters()
+
+    def task(rate: float) -> NDArray[np.float32]:
+        trainer.begin(start, rate)
+        for seed in range(2):
+            trainer.train_step(*batch(seed))
+        return trainer.parameters()
+
+    first, repeated, slower, again = map(task, (0.02, 0.02, 0.005, 0.02))
+    assert np.array_equal(repeated, first)
+    assert np.array_equal(again, first)
+    assert not np.array_equal(slower, first)
+
+
 def test_loaded_parameters_are_returned_unchanged(build: Build) -> None:
     manifest, _, trainer = build("lora:2")
     values = np.arange(manifest.trainable_count, dtype=np.float32)

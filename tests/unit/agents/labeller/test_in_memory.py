@@ -9,10 +9,13 @@ from pathlib import Path
 import pytest
 from pydantic import SecretStr
 
+from fedbus.agents.core.labels.labels import UserLabels
+from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, TrainingSpec
-from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
+from fedbus.agents.labeller.providers import Provider
 from fedbus.agents.labeller.service import Labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
@@ -122,3 +125,23 @@ async def test_a_run_starts_again_from_its_objects(bus: MemoryBus) -> None:
     again = await begin_run(bus, "again", settings, objects)
     assert (again.dataset, again.artifacts, again.base_model) == (first.dataset, first.artifacts, first.base_model)
     assert (await cancel_run(bus, "again")).status == "cancelled"
+
+
+@pytest.mark.parametrize(("cancelled_at", "labelled"), [("user-001", 2), ("user-002", 4), (None, 5)])
+async def test_a_cancelled_run_is_labelled_only_to_the_end_of_the_current_group(
+    bus: MemoryBus, monkeypatch: pytest.MonkeyPatch, cancelled_at: str | None, labelled: int
+) -> None:
+    asked = []
+
+    def in_pairs(labeller: SimulatedLabeller) -> Provider:
+        async def label(user: UserShard) -> UserLabels:
+            asked.append(user.user)
+            if user.user == cancelled_at:
+                await cancel_run(bus, RUN)
+            return labeller.label(user.user)
+
+        return Provider(label, users_at_once=2)
+
+    monkeypatch.setattr("fedbus.agents.labeller.service.truth_provider", in_pairs)
+    await start_and_label(bus, config(5, 2), LabellerSettings())
+    assert sorted(asked) == [*labels_in(list(bus.log))] == [f"user-{index:03}" for index in range(labelled)]

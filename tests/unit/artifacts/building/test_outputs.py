@@ -107,6 +107,10 @@ def test_probabilities_become_the_logits_before_them(last, activation):
         (nn.Softmax(1), nn.MSELoss(), lambda logits, targets: (logits.softmax(1) - targets).square().mean()),
         (nn.Sigmoid(), nn.BCELoss(), nn.functional.binary_cross_entropy_with_logits),
         (nn.Sigmoid(), nn.BCEWithLogitsLoss(), nn.functional.binary_cross_entropy_with_logits),
+        (nn.Softmax(1), nn.functional.cross_entropy, nn.functional.cross_entropy),
+        (nn.Softmax(1), nn.functional.nll_loss, nn.functional.cross_entropy),
+        (nn.Sigmoid(), nn.functional.binary_cross_entropy, nn.functional.binary_cross_entropy_with_logits),
+        (nn.Sigmoid(), nn.functional.binary_cross_entropy_with_logits, nn.functional.binary_cross_entropy_with_logits),
     ],
 )
 def test_a_loss_gets_logits_or_probabilities_as_it_expects(last, loss, expected):

@@ -16,6 +16,8 @@ from fedbus.data.images import decoding as image_files
 from fedbus.data.images import writing as prepare_module
 from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.class_folders import folder_sources
+from fedbus.data.preparing.options import Preparation
+from fedbus.tools.run_control.data_preparation import prepare_data
 
 TARGET = Target(ImageFormat(size=64, channels=1), Resizing())
 PATTERN = np.linspace(0, 1, 64 * 64).reshape(64, 64)
@@ -95,6 +97,21 @@ def test_later_and_held_out_images_use_the_range_of_the_dataset(
     held_out = write(tmp_path / "other", {"dark.png": values // 16})
     assert prepared(held_out, tmp_path / "held_out", replace(TARGET, grey_range=grey_range)) == {"dark.png": (0, 16)}
     assert prepared(held_out, tmp_path / "held_out") == {"dark.png": (0, 16)}
+
+
+@pytest.mark.parametrize(("training", "held_out", "brightest"), [(4095, 1023, 64), (1023, 4095, 255)])
+def test_a_held_out_folder_is_scaled_like_the_training_images(
+    training: int, held_out: int, brightest: int, tmp_path: Path
+) -> None:
+    random = np.random.default_rng(0)
+    for part, white in (("train", training), ("test", held_out)):
+        (tmp_path / part).mkdir()
+        for label in ("ill", "well"):
+            values = random.permutation(PATTERN.ravel() * white).reshape(64, 64).astype(np.uint16)
+            write(tmp_path / part / label, {f"{part}.png": values})
+    data = prepare_data(Preparation(tmp_path / "train", tmp_path / "out", held_out=tmp_path / "test"))
+    assert [manifest.grey_range for manifest in data.manifests] == [GreyRange(black=0, white=training)] * 2
+    assert [load_dataset(folder).images.max() for folder in data.folders] == [255, brightest]
 
 
 def test_images_that_were_scaled_one_by_one_are_prepared_again(tmp_path: Path) -> None:

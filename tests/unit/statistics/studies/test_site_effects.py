@@ -68,6 +68,17 @@ def test_plain_and_masked_meta_analyses_equal_that_of_the_sites_own_fits(family)
     assert (masked.sites, masked.site_count) == ((), 4)
 
 
+@pytest.mark.parametrize("is_masked", [False, True])
+def test_sites_that_are_left_out_do_not_count_in_the_test_of_heterogeneity(is_masked):
+    tables = tables_of(4)
+    values, errors = np.transpose([fitted_alone(table, "gaussian") for table in tables])
+    expected = combine_effects(values, errors**2).test_homogeneity()
+    unable = [tables[0][:0], tables[1].query("arm != 1")]
+    effect = analysed(SiteEffectsAnalysis, entry_of("gaussian"), tables + unable, is_masked=is_masked).effects[0]
+    assert (effect.site_count, effect.heterogeneity.freedom) == (4, 3)
+    assert effect.heterogeneity.p_value == pytest.approx(expected.pvalue, rel=1e-3, abs=0)
+
+
 def test_equal_sites_have_no_heterogeneity():
     effect = analysed(SiteEffectsAnalysis, entry_of(), tables_of(1) * 2).effects[0]
     assert (effect.tau_squared, effect.i_squared, effect.random) == (0, 0, effect.common)

@@ -2,6 +2,7 @@
 
 import csv
 import re
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.process.receipts import RECEIPT
 from fedbus.tools.analysis.estimate_text import Interval, interval_text
-from fedbus.tools.analysis.paper.document import Paper, methods_of
+from fedbus.tools.analysis.paper.document import Paper, methods_of, paper_of
 from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
 from fedbus.tools.analysis.paper.figures.panel import TALLEST, WIDE
 from fedbus.tools.analysis.paper.files import paper_files
@@ -33,6 +34,16 @@ def test_blocks_are_numbered_in_the_order_of_a_paper():
         assert block.title.startswith(beginning)
     assert re.search("Rows repeat.*models.rare: hospital-3.*Methods.*Figure 1.*missing if 999", PAPER.page())
     assert methods_of(STUDY) == ["Sites sent sums.", "Models were logistic."]
+
+
+@pytest.mark.parametrize("is_rehearsal", [False, True])
+def test_only_the_paper_of_a_simulated_run_is_headed_as_a_rehearsal(is_rehearsal):
+    started = SimpleNamespace(simulated=object() if is_rehearsal else None)
+    view = SimpleNamespace(run="trial", started=started, study_result=STUDY)
+    page = paper_of(view).page()
+    assert ("Rehearsal “trial”" in page, "Run “trial”" in page) == (is_rehearsal, not is_rehearsal)
+    view.study_result = None
+    assert paper_of(view) is None
 
 
 def test_the_table_of_patients_adds_nothing_to_hidden_counts():

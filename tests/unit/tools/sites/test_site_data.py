@@ -329,6 +329,26 @@ def test_an_edited_schema_keeps_the_common_scaling() -> None:
         artifacts_for(SCHEMA, None, DEFAULT_ARTIFACTS, PreparationListener())
 
 
+def test_a_suggested_model_is_reused_only_for_the_same_schema_and_use(monkeypatch: pytest.MonkeyPatch) -> None:
+    built = []
+
+    def build(like: Path, folder: Path, **options: object) -> None:
+        built.append(shutil.copytree(DEFAULT_ARTIFACTS, folder, ignore=shutil.ignore_patterns("base")))
+
+    def folder_for(content: object, *, for_code: bool = False) -> Path:
+        SCHEMA.write_text(json.dumps(content))
+        return artifacts_for(SCHEMA, None, None, PreparationListener(), for_code=for_code)
+
+    monkeypatch.setattr("fedbus.tools.starting.site_model.build_suggested", build)
+    agree(site("lyon", patients()))
+    schema = json.loads(SCHEMA.read_text())
+    wider = schema["scaling"] | {"deviation": [2 * value for value in schema["scaling"]["deviation"]]}
+    changes = [{}, {"scaling": wider}, {"columns": schema["columns"][1:]}]
+    folders = [*(folder_for(schema | change) for change in changes), folder_for(schema, for_code=True)]
+    assert folder_for(schema) == folders[0]
+    assert built == folders
+
+
 def test_a_prepared_table_needs_the_schema_of_the_run() -> None:
     agree(lyon := site("lyon", patients()))
     prepare_data(Preparation(lyon.data, Path("alike"), like=SCHEMA, held_out=0.1))

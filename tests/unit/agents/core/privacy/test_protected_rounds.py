@@ -2,6 +2,7 @@
 
 from collections import Counter
 from datetime import timedelta
+from itertools import takewhile
 
 import numpy as np
 import pytest
@@ -30,7 +31,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protection import RoundProtection
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics, blank_metrics
 from fedbus.bus.interface import DEFAULT_TYPE
-from tests.support.builders import ANY_REF, PARAMETERS, RUN, Stream, assigned, config, planned, run_started
+from tests.support.builders import ANY_REF, PARAMETERS, RUN, Stream, assigned, config, planned, rounds_of, run_started
 from tests.unit.agents.core.privacy.protected_run import ASYNCHRONOUS, HELPERS, ProtectedRun, delta_of, protected_config
 
 
@@ -58,6 +59,21 @@ def test_masks_cancel_in_the_sum_and_hide_each_update():
     for update in run.events(UpdateSubmitted):
         assert np.abs(np.frombuffer(run.memory.read(update.update), "<i8")).min() > 2**34
         assert update.metrics == blank_metrics("native")
+
+
+def test_a_sum_that_is_finished_twice_counts_each_user_once():
+    run = ProtectedRun(protected_config(noise=0))
+    run.play(1)
+    unpublished = takewhile(lambda stored: not isinstance(stored.event.data, ModelPublished), run.stream.events)
+    closed = rounds_of(run.started, list(unpublished))[1]
+    for pending in closed.wanted():
+        for _ in range(2):
+            closed.sum.add(pending, run.memory.read(pending.update.update))
+    for _ in range(2):
+        total = closed.sum.finish([run.memory.read(ref) for ref in closed.sum.helper_sums])
+        mean = np.empty(PARAMETERS, np.float32)
+        total.write(mean)
+        assert (total.weight, mean.tolist()) == (4, mean_of(run.users).tolist())
 
 
 def test_no_round_is_planned_before_all_helpers_have_joined():

@@ -49,6 +49,11 @@ def test_the_preferred_engine_that_the_artifacts_offer_is_chosen() -> None:
     assert choose(known=known).name == "fast"
 
 
+def test_the_built_in_engines_are_preferred_in_this_order() -> None:
+    assert list(engines()) == ["onnxruntime", "ort-training", "ort-converted"]
+    assert choose(offered=["ort-training", "step"]).name == "onnxruntime"
+
+
 def test_the_reason_explains_why_preferred_engines_are_not_used() -> None:
     found = choose(offered=["step", "ort-training"], known={"fast": FAST_UNAVAILABLE, "slow": SLOW})
     assert found.name == "slow"
