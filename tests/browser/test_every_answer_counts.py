@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, Page
+from playwright.async_api import Browser, Page, expect
 from websockets.asyncio.client import connect
 
 from fedbus.agents.client.objects import ClientObjects
@@ -39,7 +39,8 @@ from fedbus.tools.starting.preparer import RunPreparer
 from tests.broker.gateway.test_undo import colours  # noqa: F401
 from tests.broker.gateway.test_visitors import queue_up
 from tests.browser.any_page import HELPERS, School, school_with_site
-from tests.browser.test_visitors_in_any_page import check_traffic
+from tests.browser.test_element import button
+from tests.browser.test_visitors_in_any_page import check_traffic, delete_all, element, part
 from tests.browser.visitor_machine import CLASSES, PLACES, Machine
 from tests.conftest import wait_for
 from tests.support.visitors import Visitor, start_visitor_run
@@ -192,6 +193,33 @@ async def test_the_server_counts_what_the_page_shows(run: Run, strategy: str, se
             await machine.play(visitor.page, steps=30 if seed else 12)
             # Requests fail while the gateway is down or starting.
             visitor.errors[:] = [error for error in visitor.errors if not re.search(OUTAGE, error)]
+
+
+@pytest.mark.full
+async def test_an_early_page_finds_its_run_and_says_what_stays_in_the_model(run: Run) -> None:
+    async with run.school.site.visit(
+        run.chromium, element(run.school), token=await run.school.token("late")
+    ) as visitor:
+        page = visitor.page
+        await expect(part(page, "offer")).to_contain_text("There is no active run")
+        await run.start("late", 1)
+        await page.get_by_label("Your text").fill("we")
+        await part(page, "ask").click()
+        await button(page, "Right").click()
+        await button(page, "Agree").click()
+        await expect(part(page, "version")).to_have_text("Version 1")
+        first = await part(page, "caption").locator("strong").inner_text()
+        await part(page, "edit").click()
+        await expect(part(page, "panel")).to_contain_text("does not take back what the model has learned")
+        await part(page, "panel").locator("select").select_option(next(name for name in CLASSES if name != first))
+        await button(page, "Save").click()
+        await expect(part(page, "example")).to_contain_text(f"✓ arrivedYour earlier answer “{first}” still counts.")
+
+        pseudonym = (await run.event(UpdateSubmitted)).client
+        await delete_all(page)
+        await expect(page.get_by_text(pseudonym)).to_be_visible()
+        await page.reload()
+        await expect(page.get_by_text(pseudonym)).to_be_visible()
 
 
 async def test_three_masked_answers_count_in_a_sum_of_ten_visitors(run: Run) -> None:

@@ -104,7 +104,8 @@ def check_traffic(visitor: Visitor) -> None:
 async def delete_all(page: Page) -> None:
     await button(page, "Delete all").click()
     await button(page, "Yes, delete").click()
-    await expect(part(page, "kept")).to_be_hidden()
+    await expect(part(page, "example")).to_have_count(0)
+    await expect(button(page, "Delete all")).to_be_hidden()
 
 
 async def says(page: Page, words: str) -> None:

@@ -311,7 +311,7 @@ class Machine:
             await expect(status).not_to_contain_text("arrived")
         if count := captions.count(CAPTIONS["dropped"]):
             await expect(status).to_contain_text(f"taken {count} of your answers out")
-        if self.expected.has_sums and captions and self.pseudonym:
+        if self.expected.has_sums and self.pseudonym:
             await expect(part(self.page, "pseudonym")).to_contain_text(self.pseudonym)
 
     async def _read_server(self) -> tuple[int, dict[str, object]]:

@@ -156,6 +156,8 @@ export interface KeptExample {
   readonly state: 'waiting' | 'arrived' | 'dropped' | 'lost';
   /** True if `state` is `arrived`. */
   readonly counted: boolean;
+  /** The labels that it had before, and that still count. Null stands for one whose name is not in `classes`. */
+  readonly earlierLabels: readonly (string | number | null)[];
 }
 
 /** What has become of a visitor's answers. A field is null if there is nothing to say. */
@@ -192,7 +194,7 @@ export interface VisitorState {
   readonly examples: readonly KeptExample[];
   /** The labels that `relabel` takes. For a regression, it takes any number. */
   readonly classes: readonly string[];
-  /** The names by which the operator can take this browser's answers out. Empty if the run does not allow that. */
+  /** The names by which the operator can take this browser's answers out. Empty if there is no way or need. */
   readonly pseudonyms: readonly string[];
   /** False if the browser refuses storage, so that the examples last only until the page closes. */
   readonly isStored: boolean;

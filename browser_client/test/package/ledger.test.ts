@@ -248,6 +248,48 @@ test('a page of an earlier run refuses an answer that it cannot store', async ()
   expect(kept.ledger).toBeNull();
 });
 
+describe('an earlier label', () => {
+  const earlier = ({ shown }: Browser) => shown.examples.map(({ earlierLabels }) => earlierLabels);
+
+  test('is named while it counts, whatever has become of the present one', async () => {
+    const browser = new Browser();
+    await browser.endRound(browser.answer('a0', 'b0').send());
+    await browser.endRound(browser.answer('b1').send());
+    expect(earlier(browser)).toEqual([[], ['0']]);
+    browser.dropped = [1, 2];
+    expect(earlier(await browser.poll())).toEqual([[], []]);
+    browser.dropped = [2];
+    expect([earlier(await browser.poll()), browser.states[1]]).toEqual([[[], ['0']], 'dropped']);
+  });
+
+  test('counts until an update of its round replaces it', async () => {
+    const browser = new Browser();
+    browser.answer('a1').send();
+    expect(earlier(browser.answer('a0'))).toEqual([['1']]);
+    const update = browser.send();
+    expect(earlier(browser)).toEqual([[]]);
+    expect(earlier(await browser.endRound(update))).toEqual([[]]);
+  });
+
+  test('is a number in a regression, and null without the names of the classes', async () => {
+    const browser = new Browser(new TrainRepeatedly(null));
+    await browser.endRound(browser.answer('a1').send());
+    browser.ledger.entries = [{ ...browser.ledger.entries[0]!, label: 0.2, index: 0 }];
+    expect(earlier(browser)).toEqual([[1]]);
+    browser.ledger.classes = [];
+    expect(earlier(browser)).toEqual([[null]]);
+  });
+});
+
+test('the pseudonym is shown while an update may count, even if all examples are deleted at once', async () => {
+  const browser = await new Browser().answer('a0').poll();
+  expect(browser.shown.pseudonyms).toEqual([]);
+  browser.send({ isAccepted: false });
+  expect(browser.delete().shown.pseudonyms).toEqual(['visitor-1']);
+  await browser.answer('b0').endRound();
+  expect(browser.shown.pseudonyms).toEqual([]);
+});
+
 test('a label cannot be changed while the classes are unknown', () => {
   const { ledger } = new Browser().answer('a0');
   expect(() => relabel(ledger, idOf('a'), '1', [])).toThrow('does not know the classes');

@@ -7,7 +7,8 @@ import { CORRECTING, ERRORS, JOINING } from '../words/english';
 import { policyLink } from './consent_form';
 import { button, fill, h, say } from './dom';
 import type { Host } from './host';
-import { restartAfterOutages } from './outage';
+import { beginsWithVisitors } from './later_run';
+import { isOutage, restartAfterOutages } from './outage';
 import { asProblem, problemView } from './problems';
 import { wordingFor } from './word_hints';
 
@@ -46,9 +47,9 @@ const KEYS: Readonly<Record<Phase, Keys>> = {
  * Show the view in the `box` of the host element, and `report` each state to the page, until its `signal` aborts.
  *
  * The run may turn out to learn from the visitors' own examples, which needs another view. This one then ends and calls
- * `onVisitors`.
+ * `onVisitors`. `base` is the base of the gateway's paths, or null if this page cannot use its address.
  */
-export function joining(host: Host<ClientState>, onVisitors: () => void): void {
+export function joining(host: Host<ClientState>, base: string | null, onVisitors: () => void): void {
   const { box, gateway, attribute, report, signal } = host;
   const { text } = wordingFor(host, WORDS);
   const token = attribute('token') ?? '';
@@ -59,6 +60,7 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   let isPausing = false;
   /** An error in the attributes, with which the client does not start. */
   let setupError: FedbusError | null = null;
+  let hasEnded = false;
 
   /** Show the offer, and resolve to whether the visitor agrees. The client calls this before it trains. */
   const consent = async ({ text: whole, downloads, sends, unprotected }: Offer): Promise<boolean> => {
@@ -133,11 +135,7 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
 
   /** Bring all nodes up to date and report the state to the page, or hand over to the other view. */
   function render(): void {
-    if (client.state.visitor !== null) {
-      unsubscribe();
-      client.stop();
-      return onVisitors();
-    }
+    if (client.state.visitor !== null) return handOver();
     const state: ClientState = setupError ? { ...client.state, phase: 'failed', error: setupError } : client.state;
     const { phase, error } = state;
     const keys = keysFor(phase);
@@ -172,13 +170,28 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
     return parts.filter(Boolean).join(' · ');
   }
 
-  const unsubscribe = client.subscribe(render);
-  signal.addEventListener('abort', () => {
+  function end(): void {
+    hasEnded = true;
     unsubscribe();
     client.stop();
-  });
+  }
+
+  function handOver(): void {
+    end();
+    onVisitors();
+  }
+
+  /** Return whether a run that begins later still matters. After a lasting failure, it does not. */
+  function awaitsRun(): boolean {
+    const { phase, error } = client.state;
+    return !hasEnded && setupError === null && (phase !== 'failed' || isOutage(error));
+  }
+
+  const unsubscribe = client.subscribe(render);
+  signal.addEventListener('abort', end);
   start();
   render();
+  if (base) void beginsWithVisitors(base, token, awaitsRun).then((hasVisitors) => hasVisitors && handOver());
 }
 
 /** Return the filled share of the progress bar, or null during work that has not reported any progress. */

@@ -37,6 +37,7 @@ export class KeptList {
   readonly #wording: Wording<keyof typeof WORDS>;
   readonly #box: HTMLElement;
   readonly #title = h('strong', '');
+  readonly #heading = h('div', 'heading', {}, this.#title);
   readonly #list = h('div', 'examples');
   readonly #pseudonym = h('small', 'pseudonym');
   /** The open question or form, below the heading or a row. */
@@ -50,9 +51,9 @@ export class KeptList {
 
   constructor(private readonly host: Host<never>) {
     this.#wording = wordingFor(host, WORDS);
-    const remover = button(this.#wording.text('deleteAll'), () => this.#askToDeleteAll(heading), 'quiet');
-    const heading = h('div', 'heading', {}, this.#title, remover);
-    this.node.append(heading, this.#list, this.#pseudonym);
+    const remover = button(this.#wording.text('deleteAll'), () => this.#askToDeleteAll(), 'quiet');
+    this.#heading.append(remover);
+    this.node.append(this.#heading, this.#list, this.#pseudonym);
     const { lang, dir } = host.box;
     this.#box = h('div', 'box visitor shelf', { lang, dir, hidden: true }, this.node);
     host.root.append(this.#box);
@@ -107,6 +108,10 @@ export class KeptList {
         outdated.delete(key);
         row.part.toggle('arrived', kept.state === 'arrived');
         say(row.querySelector('small')!, text(STATE_KEYS[kept.state]));
+        const earlier = kept.earlierLabels.map((label) =>
+          text('earlierCounts', { answer: this.#wording.name(label ?? '…') }),
+        );
+        say(row.querySelector('[part~=earlier]')!, earlier.join(' '));
       }
     }
     for (const key of outdated) {
@@ -116,20 +121,22 @@ export class KeptList {
       this.#rows.delete(key);
     }
     say(this.#title, text(this.#isStored ? 'kept' : 'keptInPage'));
-    const names = this.#runs.flatMap(({ examples, pseudonyms }) => (examples.length > 0 ? pseudonyms : []));
+    // The pseudonyms outlast the examples, because deleting takes nothing out of the model.
+    const names = this.#runs.flatMap(({ pseudonyms }) => pseudonyms);
     say(this.#pseudonym, names.length > 0 ? text('pseudonym', { name: names.join(', ') }) : '');
     const isEmpty = this.#rows.size === 0;
-    this.node.hidden = isEmpty;
-    this.#box.hidden = isEmpty;
+    this.#heading.hidden = isEmpty;
+    this.node.hidden = isEmpty && names.length === 0;
+    this.#box.hidden = this.node.hidden;
     if (isEmpty) this.#panel.remove();
   }
 
-  /** Insert a row at the top and return it. Its `<small>` is empty until `#render` writes the state into it. */
+  /** Insert a row at the top and return it. `#render` writes the state and the earlier labels into it. */
   #addRow(run: Answers, kept: KeptExample): HTMLElement {
     const wording = this.#wording;
     const { text } = wording;
     const answer = wording.name(kept.label);
-    const caption = h('span', 'caption', {}, h('strong', '', {}, answer), h('small', ''));
+    const caption = h('span', 'caption', {}, h('strong', '', {}, answer), h('small', ''), h('small', 'earlier'));
     const opener = run.open
       ? h('button', 'opener', { title: text('askAgain'), onclick: () => run.open!(kept) }, caption)
       : h('div', 'opener', {}, caption);
@@ -144,8 +151,8 @@ export class KeptList {
     return row;
   }
 
-  #askToDeleteAll(heading: HTMLElement): void {
-    this.#askToDelete(heading, this.#rows.size, () => Promise.all(this.#runs.map((run) => run.forget())));
+  #askToDeleteAll(): void {
+    this.#askToDelete(this.#heading, this.#rows.size, () => Promise.all(this.#runs.map((run) => run.forget())));
   }
 
   #askToDelete(above: HTMLElement, count: number, forget: () => Promise<unknown>): void {
@@ -168,10 +175,11 @@ export class KeptList {
     const save = (): Promise<void> => run.relabel(id, isNumber ? Number(field.value) : field.value);
     const buttons = h('div', 'buttons', {}, h('button', 'button', {}, text('saveAnswer')), this.#backButton(row));
     const name = text('rightValue');
+    const note = h('small', '', {}, text('changeNote'));
     this.#open(
       row,
       name,
-      form(() => this.#finish(save), h('label', '', {}, name, field), buttons),
+      form(() => this.#finish(save), h('label', '', {}, name, field), note, buttons),
     );
   }
 

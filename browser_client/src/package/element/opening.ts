@@ -79,10 +79,10 @@ async function openRun(host: AnyHost): Promise<void> {
   if (preview) return openForVisitors(host, front, gateway, preview);
   // This view also explains what is wrong with the address or the token. It calls back if the run turns out to learn
   // from visitors after all, and the choice of the view then starts over.
-  (await loadViews(host)).joining(host, () => open(host, /* hasModel */ false));
+  (await loadViews(host)).joining(host, gateway, () => open(host, /* hasModel */ false));
 }
 
-/** List the answers that the browser keeps, if any, so that the visitor can always change and delete them. */
+/** List the answers that the browser keeps, if any, and their pseudonyms. The visitor can always delete them. */
 async function showKept(host: AnyHost): Promise<void> {
   if ((await storedLedgers()).size === 0) return;
   // A view that needs the script reports its failure.

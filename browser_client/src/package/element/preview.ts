@@ -60,11 +60,15 @@ export async function isAccepted(gateway: string): Promise<boolean> {
   return info?.origin_allowed === true;
 }
 
+/** Return the runs that the token opens, or null if the gateway refuses. Throws FedbusError if it does not answer. */
+export async function runsOf(gateway: string, token?: string): Promise<RunLine[] | null> {
+  // Check the address without the token first, so that a wrong server never receives it.
+  return (await isAccepted(gateway)) ? read<RunLine[]>(`${gateway}runs`, token) : null;
+}
+
 /** Return null unless the token opens a run with visitors. Throws FedbusError if the gateway does not answer. */
 export async function previewOf(gateway: string, token?: string, device?: string): Promise<Preview | null> {
-  // Check the address without the token first, so that a wrong server never receives it.
-  if (!(await isAccepted(gateway))) return null;
-  const lines = await read<RunLine[]>(`${gateway}runs`, token);
+  const lines = await runsOf(gateway, token);
   // The token must lead to a single run, or to a single unfinished one.
   const line = onlyOf(lines ?? []);
   if (!line?.has_visitors) return null;
@@ -74,8 +78,9 @@ export async function previewOf(gateway: string, token?: string, device?: string
     device !== 'wasm' && !isWebKit() && hasGpu().catch(() => false),
   ]);
   const ledgerKey = gateway + line.run;
+  const ledger = ledgers.get(ledgerKey);
   // A ledger with another start time belongs to an earlier run of the same name.
-  const hasAnswers = ledgers.get(ledgerKey)?.runStart === line.started_at;
+  const hasAnswers = ledger?.runStart === line.started_at && ledger.entries.length > 0;
   const bytes = usesGpu ? preview?.gpu_bytes : preview?.bytes;
   return { gateway, input: preview?.input, bytes, hasClassSums: line.has_class_sums === true, ledgerKey, hasAnswers };
 }

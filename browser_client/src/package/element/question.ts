@@ -108,8 +108,9 @@ export class Question {
 
   /** Return the controls that change a shared answer. They do not refer to the verdict, which follows each new model. */
   #otherLabels(): Node[] {
-    if (typeof this.label === 'number') return [this.#numberField()];
-    return this.#classField(null, () => this.#firstStep());
+    const note = h('small', '', {}, this.wording.text('changeNote'));
+    if (typeof this.label === 'number') return [this.#numberField(), note];
+    return [...this.#classField(null, () => this.#firstStep()), note];
   }
 
   #ownAnswer(label: Label): Node {

@@ -88,6 +88,13 @@ export function printOf({ id, index }: Answer): Print {
   return { example: half(0), label: half(DIGITS) ^ index };
 }
 
+/** Return the classes with which an example was sent, the earliest first. */
+export function sentClasses({ updates }: Ledger, id: string): number[] {
+  const { example, label } = printOf({ id, index: 0 });
+  const prints = updates.flatMap(({ answers }) => answers.filter((print) => print.example === example));
+  return [...new Set(prints.map((print) => print.label ^ label))];
+}
+
 export const contains = ({ answers }: SentUpdate, print: Print): boolean =>
   answers.some(({ example, label }) => example === print.example && label === print.label);
 

@@ -1,6 +1,7 @@
 /** Asks the gateway for the state of the run, and for what has become of a visitor's updates. */
 import type { Receipt, SharedModel, Standing } from '../../schemas/generated/gateway';
 import type { Gateway } from '../gateway';
+import { stateOf } from './answer_state';
 import { contains, type Edit, isUnsettled, type Ledger } from './ledger';
 import { forgetDeleted, renew } from './ledger_edits';
 
@@ -38,6 +39,7 @@ export async function review(gateway: Server, run: string, before: Ledger | null
     for (const [round, receipt] of receipts) settle(ledger, round, receipt, tokens);
     noteStandings(ledger, new Map(model.standings.map((standing, position) => [tokens[position]!, standing])));
     renewRepeated(ledger, before);
+    notePseudonym(ledger, model.standings[0]);
     noteRound(ledger, openRound);
   };
   return { model, edit };
@@ -72,6 +74,12 @@ function noteStandings(ledger: Ledger, byToken: ReadonlyMap<string | null, Stand
     pseudonyms.add(standing.pseudonym);
   }
   ledger.pseudonyms = [...pseudonyms];
+}
+
+/** Note the pseudonym before an update leaves. The visitor may delete all examples before another review can. */
+function notePseudonym(ledger: Ledger, standing?: Standing): void {
+  const willSend = ledger.entries.some((entry) => stateOf(ledger, entry).name === 'waiting');
+  if (standing && willSend) ledger.pseudonyms = [...new Set([...ledger.pseudonyms, standing.pseudonym])];
 }
 
 /** Decide about the answers that were repeated before this review began. A later drop must not bring them back. */

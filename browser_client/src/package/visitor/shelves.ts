@@ -3,8 +3,8 @@ import type { KeptExample } from '../api';
 import { Kept } from './kept';
 import type { Edit } from './ledger';
 import { deleteEntries, notKept, relabel } from './ledger_edits';
-import { examplesOf, pseudonymsOf } from './status';
-import { storedLedgers } from './stored_ledgers';
+import { examplesOf } from './status';
+import { pseudonymsOf, storedLedgers } from './stored_ledgers';
 
 /** What the browser keeps for one run. */
 export class Shelf {
@@ -53,7 +53,7 @@ export class Shelf {
   }
 }
 
-/** Return a shelf for each run of which the browser keeps examples. */
+/** Return a shelf for each run of which the browser keeps examples or pseudonyms. */
 export async function shelves(): Promise<Shelf[]> {
   const found = [...(await storedLedgers())].map(([key, { runStart }]) => new Shelf(key, runStart));
   await Promise.all(found.map((shelf) => shelf.edit()));

@@ -9,8 +9,9 @@ import type { SharedModel } from '../../schemas/generated/gateway';
 import type { KeptExample, VisitorState, VisitorStatus } from '../api';
 import { type AnswerState, stateOf } from './answer_state';
 import type { Kept } from './kept';
-import type { Ledger } from './ledger';
+import { type Entry, type Ledger, sentClasses } from './ledger';
 import type { Round, Rule } from './rule';
+import { pseudonymsOf } from './stored_ledgers';
 import { textOf } from './words';
 
 /**
@@ -127,14 +128,19 @@ export function examplesOf({ ledger, contents }: Stored, maySend = ledger?.round
     const example = stored instanceof ArrayBuffer ? pictureOf(stored) : stored;
     let state = PUBLIC_STATES[stateOf(ledger!, entry).name];
     if (state === 'waiting' && !maySend) state = 'lost';
-    return { id, label, state, counted: state === 'arrived', example };
+    return { id, label, state, counted: state === 'arrived', earlierLabels: earlierLabels(ledger!, entry), example };
   });
 }
 
-/** Return the names by which the operator can take this browser's answers out. That needs class sums without masks. */
-export function pseudonymsOf(ledger: Ledger | null): readonly string[] {
-  const facts = ledger?.agreement.offer.facts;
-  return facts?.hasClassSums && facts.masks === null ? ledger!.pseudonyms : [];
+/** Return the other labels of an example that have arrived, and that are neither replaced nor dropped. */
+function earlierLabels(ledger: Ledger, entry: Entry): KeptExample['earlierLabels'] {
+  const hasArrived = (index: number): boolean => PUBLIC_STATES[stateOf(ledger, { ...entry, index }).name] === 'arrived';
+  const others = sentClasses(ledger, entry.id).filter((index) => index !== entry.index);
+  return others.filter(hasArrived).map((index) => {
+    const name = ledger.classes[index] ?? null;
+    // The classes of a regression are named after its levels.
+    return name !== null && typeof entry.label === 'number' ? Number(name) : name;
+  });
 }
 
 /**
