@@ -30,7 +30,7 @@ export class Browser {
     offer: object = { facts: { hasClassSums: rule.sendsClassSums, masks: null } },
   ) {
     const empty = { entries: [], updates: [], pseudonyms: [], classes: ['0', '1'], round: 0 };
-    this.ledger = { version: 2, agreement: { offer }, ...empty } as unknown as Ledger;
+    this.ledger = { agreement: { offer }, ...empty } as unknown as Ledger;
   }
 
   answer(...answers: string[]): this {

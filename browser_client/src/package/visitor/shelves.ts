@@ -3,8 +3,8 @@ import type { KeptExample } from '../api';
 import { Kept } from './kept';
 import type { Edit } from './ledger';
 import { deleteEntries, notKept, relabel } from './ledger_edits';
-import { examplesOf } from './status';
-import { pseudonymsOf, storedLedgers } from './stored_ledgers';
+import { examplesOf, pseudonymsOf } from './status';
+import { storedLedgers } from './stored_ledgers';
 
 /** What the browser keeps for one run. */
 export class Shelf {

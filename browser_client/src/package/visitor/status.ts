@@ -11,7 +11,6 @@ import { type AnswerState, stateOf } from './answer_state';
 import type { Kept } from './kept';
 import { type Entry, type Ledger, sentClasses } from './ledger';
 import type { Round, Rule } from './rule';
-import { pseudonymsOf } from './stored_ledgers';
 import { textOf } from './words';
 
 /**
@@ -141,6 +140,17 @@ function earlierLabels(ledger: Ledger, entry: Entry): KeptExample['earlierLabels
     // The classes of a regression are named after its levels.
     return name !== null && typeof entry.label === 'number' ? Number(name) : name;
   });
+}
+
+/**
+ * Return the names by which the operator can take this browser's answers out, while an update counts or may count. A
+ * dropped one may, because the operator can undo that. Taking out needs class sums without masks.
+ */
+export function pseudonymsOf(ledger: Ledger | null): readonly string[] {
+  if (ledger === null) return [];
+  const { facts } = ledger.agreement.offer;
+  const mayCount = ledger.updates.some(({ outcome }) => outcome !== 'missed' && outcome !== 'vanished');
+  return mayCount && facts?.hasClassSums && facts.masks === null ? ledger.pseudonyms : [];
 }
 
 /**
