@@ -20,15 +20,21 @@ _WORDS = {
 """The causes, with the words by which libraries report them."""
 
 
-def failed_write(error: BaseException | None) -> OSError | None:
+def failed_write(error: BaseException) -> OSError | None:
     """Return the refused write behind an error, with its file if that is known. Return None for other errors."""
-    if error is None:
+    return _refusal_in(error, set())
+
+
+def _refusal_in(error: BaseException | None, seen: set[int]) -> OSError | None:
+    # An error that is raised from its own group is among its causes.
+    if error is None or id(error) in seen:
         return None
+    seen.add(id(error))
     if isinstance(error, OSError) and error.errno in _WORDS:
         return error
     inner = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
     for other in (*inner, error.__cause__ or error.__context__):
-        if failure := failed_write(other):
+        if failure := _refusal_in(other, seen):
             return failure
     # The text of an OSError with another number quotes a path, which can have any words.
     if isinstance(error, OSError) and error.errno:

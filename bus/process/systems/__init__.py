@@ -25,6 +25,7 @@ lock_file = _system.lock_file
 locked_file = _system.locked_file
 locked_folder = _system.locked_folder
 make_private = _system.make_private
+on_too_large_file = _system.on_too_large_file
 open_to_append = _system.open_to_append
 sync_folder = _system.sync_folder
 when_free = _system.when_free

@@ -97,6 +97,13 @@ def exchange_folders(first: Path, second: Path) -> None:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(second))
 
 
+def on_too_large_file(note: Callable[[int], object]) -> None:
+    """Call ``note`` with the limit in bytes whenever ``ulimit -f`` refuses a write. Only the main thread may ask."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_FSIZE)
+    if limit != resource.RLIM_INFINITY:
+        signal.signal(signal.SIGXFSZ, lambda *_: note(limit))
+
+
 def sync_folder(folder: Path) -> None:
     """Write a folder's entries to the disk, so that a power failure cannot undo a rename or a deletion."""
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)

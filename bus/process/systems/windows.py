@@ -122,6 +122,10 @@ def exchange_folders(first: Path, second: Path) -> None:
     raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
 
+def on_too_large_file(note: Callable[[int], object]) -> None:
+    """Do nothing, because Windows has no such limit."""
+
+
 def sync_folder(folder: Path) -> None:
     """Sync a folder where that is possible. It takes the right to write, which most accounts lack for a drive."""
     with _if_supported(), suppress(PermissionError):

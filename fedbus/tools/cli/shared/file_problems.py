@@ -5,14 +5,13 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import signal
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.failed_writes import failed_write
+from fedbus.bus.process.systems import on_too_large_file
 
 _ROOM = "free some space there, or write to another disk"
 _HINTS = {
@@ -70,12 +69,7 @@ def _refusal(error: Exception, failure: OSError, too_large: list[str]) -> Fedbus
 def _note_too_large_files() -> list[str]:
     """Return a list that gets a file's name, or an empty text, whenever ``ulimit -f`` refuses a write."""
     files: list[str] = []
-    if sys.platform != "win32":
-        import resource
-
-        limit, _ = resource.getrlimit(resource.RLIMIT_FSIZE)
-        if limit != resource.RLIM_INFINITY:
-            signal.signal(signal.SIGXFSZ, lambda *_: files.append(_open_file_of(limit)))
+    on_too_large_file(lambda limit: files.append(_open_file_of(limit)))
     return files
 
 

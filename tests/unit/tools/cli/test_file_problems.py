@@ -62,6 +62,12 @@ def test_a_full_disk_is_found_in_a_group_of_errors() -> None:
         raise ExceptionGroup("tasks", [KeyError(), full])
 
 
+def test_an_error_that_is_raised_from_its_own_group_stays_as_it_is() -> None:
+    error = KeyError()
+    with pytest.raises(KeyError), explaining_file_problems():
+        raise error from ExceptionGroup("tasks", [error, ValueError()])
+
+
 def test_a_full_device_is_named() -> None:
     with pytest.raises(FileProblemError, match="cannot write /dev/full: No space"), explaining_file_problems():
         Output("table").write(Path("/dev/full"), b"rows")
