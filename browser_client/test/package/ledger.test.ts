@@ -288,6 +288,9 @@ test('the pseudonym is shown while an update may count, even if all examples are
   expect(browser.delete().shown.pseudonyms).toEqual(['visitor-1']);
   await browser.answer('b0').endRound();
   expect(browser.shown.pseudonyms).toEqual([]);
+  browser.send();
+  browser.dropped = [2];
+  expect((await browser.endRound()).shown.pseudonyms).toEqual(['visitor-1']);
 });
 
 test('a label cannot be changed while the classes are unknown', () => {

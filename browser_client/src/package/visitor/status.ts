@@ -143,14 +143,14 @@ function earlierLabels(ledger: Ledger, entry: Entry): KeptExample['earlierLabels
 }
 
 /**
- * Return the names by which the operator can take this browser's answers out, while an update counts or may count. A
- * dropped one may, because the operator can undo that. Taking out needs class sums without masks.
+ * Return the names by which the operator can take this browser's answers out, once an update may have arrived. They
+ * stay after a removal, because the operator can undo that. Taking out needs class sums without masks.
  */
 export function pseudonymsOf(ledger: Ledger | null): readonly string[] {
   if (ledger === null) return [];
   const { facts } = ledger.agreement.offer;
-  const mayCount = ledger.updates.some(({ outcome }) => outcome !== 'missed' && outcome !== 'vanished');
-  return mayCount && facts?.hasClassSums && facts.masks === null ? ledger.pseudonyms : [];
+  const hasSent = ledger.updates.some(({ outcome }) => outcome !== 'vanished');
+  return hasSent && facts?.hasClassSums && facts.masks === null ? ledger.pseudonyms : [];
 }
 
 /**
