@@ -106,4 +106,4 @@ def test_the_deepest_file_of_an_archive(folder: Path) -> None:
 def test_a_deep_output_folder_is_refused(tmp_path: Path) -> None:
     result = CliRunner().invoke(app, ["data", "sample", "text", "-o", str(tmp_path.joinpath(*["a"] * 1100))])
     assert (result.exit_code, os.listdir(tmp_path)) == (2, [])
-    assert f"{MAX_DEPTH} folders" in result.output
+    assert {str(MAX_DEPTH), "deep"} <= set(result.output.split())
