@@ -16,6 +16,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import read_model_input
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.artifacts.sources.language_models import is_language_model
+from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.errors import ClassNamesError
 from fedbus.tools.cli import main
@@ -90,7 +91,7 @@ def test_numbers_out_of_range_are_refused(option: str, model_folder: Path, tmp_p
 def test_a_file_in_the_place_of_the_folder_is_refused(model_folder: Path, tmp_path: Path) -> None:
     (tmp_path / "out").write_text("in the way")
     command = ["build", "--model", str(model_folder), "--train", "head", "-o", str(tmp_path / "out")]
-    assert isinstance(CliRunner().invoke(app, ["artifacts", *command]).exception, ExportError)
+    assert isinstance(CliRunner().invoke(app, ["artifacts", *command]).exception, OutputTakenError)
 
 
 def test_the_command_line_starts_without_torch() -> None:
