@@ -166,7 +166,8 @@ class Output:
 
     def remove(self, *paths: Path) -> None:
         """Delete these files of one folder, if they exist."""
-        if existing := [path for path in paths if os.path.lexists(path)]:
+        existing = [path for path in paths if os.path.lexists(path)]
+        if existing:
             with together(existing[0].parent) as change:
                 for path in existing:
                     change.remove(path.parent, path.name, self)

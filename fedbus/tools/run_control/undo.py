@@ -134,7 +134,8 @@ def removable_visitors(started: RunStarted, events: Sequence[Stored]) -> dict[st
     parts = _Parts(started, events)
     updates = (stored.event.data for stored in reversed(events))
     visitors = dict.fromkeys(update.client for update in updates if isinstance(update, UpdateSubmitted))
-    return {visitor: sorted(rounds) for visitor in visitors if (rounds := parts.removable_rounds_of(visitor))}
+    rounds_of = {visitor: sorted(parts.removable_rounds_of(visitor)) for visitor in visitors}
+    return {visitor: rounds for visitor, rounds in rounds_of.items() if rounds}
 
 
 class _Parts:
