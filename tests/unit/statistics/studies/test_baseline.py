@@ -1,4 +1,5 @@
 import statistics
+from dataclasses import replace
 from itertools import product
 
 import numpy as np
@@ -8,6 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 
+from fedbus.data.person_counts import UNKNOWN, Persons
+from fedbus.statistics.studies.analysis import until_first_selected
 from fedbus.statistics.studies.descriptions.baseline import BaselineAnalysis
 from fedbus.statistics.studies.descriptions.baseline_cells import BaselineCells
 from fedbus.statistics.studies.descriptions.moments import Moments
@@ -179,3 +182,119 @@ def test_pooled_moments_are_those_of_all_numbers_also_with_an_empty_group_and_a_
     assert Moments.pooled([*moments, empty]) == pytest.approx((7, joined.mean(), joined.var(ddof=1)))
     assert Moments.pooled([moments[1], empty]) == (1, -7, 0)
     assert Moments.pooled([empty]) == empty
+
+
+def test_a_site_finds_each_small_count_of_a_group_on_both_sides_of_the_minimum():
+    rows = patients()
+    in_a = rows.index[rows.arm == 0]
+
+    def subjects(count):
+        changes = [
+            rows.assign(arm=rows.arm.mask(rows.index < count, 2), sex=0),
+            rows.assign(sex=(rows.arm == 1) | rows.index.isin(in_a[:count])),
+            rows.assign(age=rows.age.mask(rows.index.isin(in_a[count:]))),
+            rows.assign(age=rows.age.mask(rows.index.isin(in_a[count:]), 0)),
+            rows[:count].assign(arm=0, sex=0),
+        ]
+        return [[*small_cells(changed)] for changed in changes]
+
+    assert subjects(9) == [["arm", "age", "sex"], ["sex"], ["age"], ["age"], [""]]
+    assert subjects(10) == [[]] * 5
+    assert [*small_cells(rows[:10].assign(arm=0, sex=0, age=[1] + [0] * 9))] == ["age"]
+
+
+@pytest.mark.parametrize(("far", "subjects"), [(0, []), (9, ["age"]), (10, [])])
+def test_a_few_values_far_beyond_the_others_of_their_group_are_a_small_cell(far, subjects):
+    rows = patients()
+    rows.loc[rows.index[rows.arm == 1][:far], "age"] = 1e6
+    part = BaselineAnalysis(ENTRY, StudyPlan.model_construct()).part_of(*frames_of([rows]))
+    assert [cell.subject for cell in part.outliers(10)] == subjects
+
+
+def test_each_mean_and_each_group_is_a_set_of_rows_with_what_it_sums():
+    rows = pd.DataFrame({"arm": [0, 0, 1, 1, np.nan], "age": [50, np.nan, 60, 70, 80], "sex": 1})
+    age, sex = ENTRY.variables
+    entry = BaselineEntry(name="baseline", by=variable("arm", "a", "b"), variables=(age, sex, age))
+    part = BaselineAnalysis(entry, StudyPlan.model_construct()).part_of(*frames_of([rows]))
+    sets = [(np.flatnonzero(mask).tolist(), *part.summed_over(phrase)) for phrase, mask in part.subsets().items()]
+    assert sets == [([0, 1, 2, 3], sex), ([0, 1], sex), ([2, 3], sex), *[([0], age), ([2, 3], age)] * 2]
+    assert [np.flatnonzero(mask).tolist() for mask in part.cells_of(age).values()] == [[0], [2, 3]] * 2
+
+
+@pytest.mark.parametrize(
+    ("by", "considered"), [(None, [0, 1, 2, 3, 6, 7, 8]), (variable("arm", "a", "b"), [0, 1, 2, 3, 4, 6, 7, 8])]
+)
+def test_a_person_counts_with_the_first_selected_row_and_rows_without_an_id_all_count(by, considered):
+    rows = pd.DataFrame({"seen": [0, 1, 0, 1, 1, 1, 1, 1, 0], "arm": [0, 0, 0, 0, 1, 0, 0, 0, 0]})
+    persons = Persons(np.array([0, 1, 2, 0, 0, 1, UNKNOWN, UNKNOWN, 2]), most_rows=3)
+    frame = replace(frames_of([rows])[0], persons=persons)
+    assert np.flatnonzero(until_first_selected([variable("seen")], frame, by)).tolist() == considered
+
+
+@pytest.mark.parametrize(
+    ("chosen", "rows", "persons"), [("first", [3, 1, 1, 1], [3, 1, 1, 1]), ("all", [6, 1, 4, 1], [3, 1, 2, 1])]
+)
+def test_a_table_of_visits_sends_rows_but_judges_persons(chosen, rows, persons):
+    entry = BaselineEntry(name="baseline", variables=(variable("ward", "a", "b", "c"),), rows=chosen)
+    (frame,) = frames_of([pd.DataFrame({"ward": [0, 1, 1, 1, 1, 2]})])
+    analysis = BaselineAnalysis(entry, StudyPlan.model_construct())
+    part = analysis.part_of(replace(frame, persons=Persons(np.array([0, 0, 0, 1, 1, 2]), most_rows=3)))
+    assert (part.sums(analysis.state_type(), print)[1:].tolist(), part.counts().tolist()) == (rows, persons)
+
+
+def test_the_notes_name_no_small_count_and_only_what_the_table_hides():
+    def notes(rows):
+        return " ".join(table_of(rows)[1])
+
+    rows = patients()
+    few, enough = (notes(rows.assign(arm=rows.arm.mask(rows.index < count))) for count in (9, 10))
+    assert ("9" in few, "fewer than 10 rows" in few, "out 10 rows" in enough) == (False, True, True)
+    small_count, disguised = notes(rows.assign(sex=rows.index < 3)), notes(rows.assign(age=rows.index == 0))
+    assert [("hides counts" in text, "mean" in text) for text in (small_count, disguised)] == [
+        (True, False),
+        (False, True),
+    ]
+    assert not notes(rows)
+
+
+def moments_of(*numbers):
+    return Moments(len(numbers), np.mean(numbers), np.var(numbers, ddof=1))
+
+
+USUAL = moments_of(*range(40))
+
+
+@pytest.mark.parametrize(
+    ("groups", "unusual", "missing", "shown"),
+    [
+        ([moments_of(*range(10)), USUAL], [9, 39], [0, 0], "xxx"),
+        ([moments_of(*range(10))], [9], [0], "xx"),
+        ([moments_of(*range(9)), USUAL], [8, 39], [30, 0], ".x."),
+        # Here a reader must think it possible that the group has only nine values.
+        ([moments_of(*range(10)), USUAL], [9, 39], [1, 0], ".x."),
+        # The overall mean gives that of the hidden groups together.
+        ([moments_of(*range(5)), moments_of(*range(6)), USUAL], [4, 5, 39], [30, 30, 0], "..xx"),
+        ([moments_of(*range(5)), moments_of(*range(4)), USUAL], [4, 3, 39], [30, 30, 0], "..x."),
+        ([moments_of(*[0] * 30, 7), moments_of(*[0] * 30, 5), USUAL], [1, 1, 39], [0, 0, 0], "..x."),
+        # No site has an unusual value, but the mean and the deviation count the ones.
+        ([moments_of(*[0] * 30, *[1] * 9), USUAL], [0, 39], [0, 0], ".x."),
+        ([moments_of(*[1] * 30, *[0] * 9), USUAL], [0, 39], [0, 0], ".x."),
+        ([moments_of(*[1] * 30, *[0] * 10), USUAL], [0, 39], [0, 0], "xxx"),
+    ],
+)
+def test_a_mean_is_shown_only_if_it_describes_no_few_rows_also_by_subtraction(groups, unusual, missing, shown):
+    sizes = np.array([group.rows for group in groups]) + missing
+    means, _ = BaselineCells(sizes, 10).of_number(groups, np.array(unusual))
+    assert "".join("." if cell.mean is None else "x" for cell in means) == shown
+
+
+def test_a_small_count_has_no_percentage_even_if_that_rounds_to_nothing():
+    rare, _, _ = BaselineCells(np.array([50_000]), 10).of_factor(np.array([[3], [49_997], [0]]))
+    assert [(cell.rows, cell.percent) for cell in rare] == [(None, None)] * 2
+
+
+@pytest.mark.parametrize(
+    ("small", "total"), [((4, 5), None), ((4, 6), 50), ((9, 8), 57), ((9, 9), None), ((1,) * 10, None)]
+)
+def test_small_groups_have_a_total_only_if_they_are_enough_and_their_sizes_do_not_follow(small, total):
+    assert BaselineCells(np.array([40, *small]), 10).of_sizes()[-1].rows == total

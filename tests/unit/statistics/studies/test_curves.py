@@ -1,11 +1,13 @@
 import re
+from dataclasses import replace
 
 import numpy as np
 import pandas as pd
 import pytest
 from statsmodels.duration.survfunc import SurvfuncRight, survdiff
 
-from fedbus.statistics.studies.descriptions.curves import CurvesAnalysis
+from fedbus.data.person_counts import UNKNOWN, Persons
+from fedbus.statistics.studies.descriptions.curves import CurvesAnalysis, without_tests
 from fedbus.statistics.studies.descriptions.sizes import size_problem
 from fedbus.statistics.studies.plan import CurvesEntry, StudyPlan
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
@@ -18,7 +20,7 @@ def entry(**settings):
     return CurvesEntry(name="curves", time=variable("time"), event=variable("died"), **settings)
 
 
-def curves(rows, **settings):
+def curves(rows, /, **settings):
     sites = [rows[rows.index % 3 == site] for site in range(4)]
     return analysed(CurvesAnalysis, entry(**settings), sites)
 
@@ -116,3 +118,61 @@ def test_small_cells_are_summarised_and_a_coarse_grid_has_none():
 
     assert subjects(every=1) == ["died", "time"]
     assert subjects(every=12, until=24) == []
+
+
+@pytest.mark.parametrize(
+    ("events", "at_risk", "subjects"),
+    [([0, 10], [30, 10], []), ([0, 9], [30, 10], ["died"]), ([0, 0], [10, 9], ["time"]), ([0, 9], [9, 9], [""])],
+)
+def test_events_and_numbers_at_risk_each_need_the_minimum(events, at_risk, subjects):
+    analysis = CurvesAnalysis(entry(every=5, until=5), StudyPlan.model_construct())
+    assert [cell.subject for cell in analysis.small_cells(np.array([*events, *at_risk]), 10)] == subjects
+
+
+@pytest.mark.parametrize("chosen", [None, "first"])
+def test_a_site_counts_the_persons_of_each_step_and_group(chosen):
+    rows = patients(60).assign(person=np.where(np.arange(60) < 45, np.arange(60) % 11, UNKNOWN))
+    frame = replace(frames_of([rows])[0], persons=Persons(rows.person.to_numpy(), most_rows=2))
+    analysis = CurvesAnalysis(entry(by=ARM, every=10, until=30, rows=chosen), StudyPlan.model_construct())
+    if chosen:
+        rows = rows[~rows.duplicated(["person", "arm"]) | (rows.person == UNKNOWN)]
+
+    def persons(is_counted):
+        known, unknown = (rows.person[is_counted & among] for among in (rows.person >= 0, rows.person < 0))
+        return max(known.nunique(), np.ceil(len(unknown) / 2))
+
+    cells = [(rows.arm == arm, time) for arm in range(4) for time in (0, 10, 20, 30)]
+    events = [persons(in_arm & rows.died & rows.time.between(time - 10, time, "right")) for in_arm, time in cells]
+    at_risk = [persons(in_arm & (rows.time >= time)) for in_arm, time in cells]
+    assert analysis.part_of(frame).counts().tolist() == [*events, *at_risk]
+
+
+def test_only_selected_rows_with_a_missing_value_count_as_incomplete():
+    rows = pd.DataFrame(
+        {
+            "time": [3, 4, np.nan, 5, 6, np.nan, 7],
+            "died": [1, 0, 1, np.nan, 1, 1, 1],
+            "arm": [0, 0, 0, 0, np.nan, 0, 0],
+            "adult": [1, 1, 1, 1, 1, 0, 0],
+        }
+    )
+    result = curves(rows, by=ARM, every=1, where=[variable("adult")])
+    assert (result.incomplete, [(curve.rows, curve.events) for curve in result.curves]) == (3, [(2, 1)])
+
+
+def test_the_methods_and_notes_are_true_of_the_curves():
+    def said(result):
+        text = " ".join([*result.method, *result.notes])
+        return {
+            words for words in ("Life-table", "Log-rank", "no log-rank", "time 15", "of 0", "first") if words in text
+        }
+
+    rows = patients()
+    assert said(curves(rows, every=1, until=15)) == {"time 15"}
+    assert said(curves(rows.assign(died=1), every=1, rows="first")) == {"of 0", "first"}
+    grouped = curves(rows, by=ARM, every=5, until=15)
+    assert said(grouped) == {"Life-table", "Log-rank", "time 15"}
+    assert (said(without_tests(grouped)), without_tests(grouped).tests) == (
+        {"Life-table", "no log-rank", "time 15"},
+        (),
+    )

@@ -12,12 +12,15 @@ from fedbus.statistics.studies.expressions import (
     Frame,
     Groups,
     Missing,
+    SiteIndex,
     values_of,
 )
+from fedbus.statistics.studies.far_codes import takes_for_value
+from fedbus.statistics.studies.plan import BaselineEntry, PlanVariable, StudyPlan
 
 NA = np.nan
 X = ColumnValue(name="x")
-ZERO = Constant(value=0)
+ZERO, ONE = Constant(value=0), Constant(value=1)
 FRAME = Frame({"x": np.array([0, 1, 2, NA, UNFIT])}, rows=5, site=0)
 
 
@@ -33,6 +36,10 @@ def call(function, *operands):
         (call("pmin", X, ZERO), [0, 0, 0, NA, UNFIT]),
         (call("+", X, X, X), [0, 3, 6, NA, UNFIT]),
         (call(">", X, ZERO), [0, 1, 1, NA, UNFIT]),
+        (call(">=", X, ONE), [0, 1, 1, NA, UNFIT]),
+        (call("<", X, ONE), [1, 0, 0, NA, UNFIT]),
+        (call("<=", X, ONE), [1, 1, 0, NA, UNFIT]),
+        (call("!=", X, ONE), [1, 0, 1, NA, UNFIT]),
         (call("!", X), [1, 0, 0, NA, UNFIT]),
         (call("&", X, ZERO), [0, 0, 0, 0, 0]),
         (call("&", X, Missing()), [0, NA, NA, NA, UNFIT]),
@@ -57,3 +64,34 @@ def test_malformed_nodes_are_refused():
         call("log", X, X)
     with pytest.raises(ValidationError, match="ascend"):
         Bands(of=X, breaks=(0, None, 1))
+
+
+Y = ColumnValue(name="y")
+IS_REAL = call("<", X, Constant(value=999))
+WITHOUT_CODE = call("ifelse", IS_REAL, X, Missing())
+
+
+@pytest.mark.parametrize(
+    ("analysed", "criterion", "is_taken"),
+    [
+        (X, ONE, True),
+        (Y, ONE, False),
+        (call("+", Y, X), ONE, True),
+        (Groups(of=X, groups=((1,), (999,))), ONE, False),
+        (Groups(of=call("floor", X), groups=((1,), (999,))), ONE, True),
+        (call("+", Y, WITHOUT_CODE), ONE, False),
+        (X, IS_REAL, False),
+        (X, call("&", IS_REAL, Y), False),
+        (X, call("|", IS_REAL, Y), True),
+        (X, call("|", IS_REAL, SiteIndex()), True),
+        (X, call(">", WITHOUT_CODE, ZERO), False),
+        (X, ZERO, True),
+        (Y, call(">", X, ZERO), True),
+    ],
+)
+def test_a_code_for_a_missing_value_counts_as_a_value_unless_the_plan_surely_handles_it(analysed, criterion, is_taken):
+    variable, condition = (PlanVariable(text="", label="", expression=part) for part in (analysed, criterion))
+    entry = BaselineEntry(name="baseline", variables=[variable])
+    assert takes_for_value(entry, StudyPlan.model_construct(where=[condition]), "x", 999) == is_taken
+    with_own = entry.model_copy(update={"where": [condition]})
+    assert takes_for_value(with_own, StudyPlan.model_construct(), "x", 999) == is_taken

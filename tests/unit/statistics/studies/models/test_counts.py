@@ -64,3 +64,34 @@ def test_the_support_of_a_step_counts_patients():
     rows = RegressionRows(entry_of("binomial", cluster="id").regression, (), *frames_of([TABLE]))
 
     assert Likelihood(rows).at(np.ones((1, 600)), np.zeros(1)).support().effective_rows == pytest.approx(200)
+
+
+@pytest.mark.parametrize(
+    ("family", "terms", "needed"),
+    [
+        ("binomial", ["age"], 20),
+        ("binomial", ["arm", "sex", "age", "arm:age"], 21),
+        ("cox", ["arm", "age", "arm:age", "arm:sex", "sex"], 24),
+    ],
+)
+def test_a_model_needs_twice_the_minimum_and_three_rows_for_each_coefficient(family, terms, needed):
+    assert ["" in small([TABLE[:rows]], *terms, family=family) for rows in (needed - 1, needed)] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("family", "change", "options", "subjects"),
+    [
+        ("gaussian", {"weight": ROW < 9}, {}, ["weight"]),
+        ("gaussian", {"ill": 0}, {}, []),
+        ("poisson", {"visits": 50 * (ROW < 9)}, {}, ["visits"]),
+        ("cox", {"ill": ROW < 9}, {}, ["ill"]),
+        ("cox", {"ill": ROW >= 9}, {}, []),
+        ("cox", {"days": 1 + (ROW < 9)}, {}, ["days"]),
+        ("cox", {"sex": ROW < 9}, {"strata": [column("sex")]}, ["sex"]),
+        ("binomial", {"ill": ROW >= 10}, {}, []),
+        ("binomial", {"ill": 0}, {}, ["ill"]),
+        ("binomial", {"exposure": ROW < 9}, {"offset": column("exposure")}, ["exposure"]),
+    ],
+)
+def test_outcome_strata_and_offset_have_the_small_cells_of_their_family(family, change, options, subjects):
+    assert list(small([TABLE.assign(**change)], "age", family=family, **options)) == subjects
