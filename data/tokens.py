@@ -175,6 +175,9 @@ def _download_tokenizer(name: str) -> Path:
     from huggingface_hub import file_exists, hf_hub_download
     from huggingface_hub.errors import EntryNotFoundError
 
+    from fedbus.data.hub_cache import drop_damaged
+
+    drop_damaged(name)
     try:
         return Path(hf_hub_download(name, TOKENIZER_NAME))
     except EntryNotFoundError:

@@ -24,6 +24,7 @@ from fedbus.agents.labeller.int8_cache import int8_graph
 from fedbus.artifacts.engines.sessions import open_derived
 from fedbus.artifacts.quantize import quantized
 from fedbus.artifacts.sources.hub import fetch_json, loading
+from fedbus.data.hub_cache import drop_damaged
 
 NAMES_FROM = "microsoft/resnet-50"
 """ConvNeXt's own files do not name ImageNet's classes, so the names come from those of this model."""
@@ -78,6 +79,7 @@ def _float32_model() -> onnx.ModelProto:
 
 def _weights_file() -> Path:
     """Return the file with the weights, which the hub's client downloads once. Its path includes their revision."""
+    drop_damaged(CONVNEXT)
     return Path(hf_hub_download(CONVNEXT, "model.safetensors"))
 
 

@@ -33,6 +33,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.missing_packages import missing_package_error, timm_advice
 from fedbus.artifacts.progress import Stage, StageReporter, repeating
 from fedbus.data.encodings import read_text
+from fedbus.data.hub_cache import drop_damaged
 from fedbus.data.model_code import NEEDS_OWN_CODE, is_refused_code
 from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, convert_tokenizer
 from fedbus.data.wording import some_of
@@ -52,6 +53,7 @@ _WEIGHT_ENDINGS = ("", ".index.json")
 
 def check_exists(source: str) -> None:
     """Raise ExportError if `source` is neither a folder nor a downloaded model, and the hub does not answer for it."""
+    drop_damaged(source)
     if not Path(source).is_dir() and not _cached(source, "config.json"):
         _ask_hub(source)
 
@@ -273,6 +275,7 @@ def fetch_once(source: str, name: str) -> Path | None:
     """
     if Path(source).is_dir():
         return fetch_file(source, name)
+    drop_damaged(source)
     if try_to_load_from_cache(source, name) is not None:
         # The cache also remembers which files a model lacks.
         return _cached(source, name)
@@ -305,6 +308,7 @@ def fetch_file(source: str, name: str) -> Path | None:
 
 
 def _downloaded(source: str, name: str) -> Path | None:
+    drop_damaged(source)
     try:
         return Path(hf_hub_download(source, name))
     except Exception as error:

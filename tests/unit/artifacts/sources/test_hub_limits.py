@@ -9,8 +9,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 from huggingface_hub import close_session, constants
+from safetensors.numpy import save
 
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.sources import hub
@@ -25,7 +27,8 @@ from fedbus.artifacts.sources.hub import (
 )
 
 MODEL = "somebody/model"
-FILES = {"config.json": b'{"model_type": "vit"}', "model.safetensors": b"weights", "other.json": b"{}"}
+WEIGHTS = save({"bias": np.arange(3.0)})
+FILES = {"config.json": b'{"model_type": "vit"}', "model.safetensors": WEIGHTS, "other.json": b"{}"}
 
 
 @pytest.fixture
@@ -79,7 +82,7 @@ def test_a_model_is_downloaded_despite_a_limit_of_the_api(tmp_path: Path) -> Non
     with loading(MODEL):
         download_weights(MODEL, lambda _: None)
         assert fetch_json(MODEL, "config.json") == {"model_type": "vit"}
-    assert [file.read_bytes() for file in tmp_path.rglob("snapshots/*/model.safetensors")] == [b"weights"]
+    assert [file.read_bytes() for file in tmp_path.rglob("snapshots/*/model.safetensors")] == [WEIGHTS]
 
 
 @pytest.mark.usefixtures("limited")
@@ -124,3 +127,15 @@ def test_a_file_that_is_fetched_once_needs_the_hub_only_the_first_time(
     monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
     with pytest.raises(ExportError, match=r"cannot download model\.safetensors"):
         fetch_once(MODEL, "model.safetensors")
+
+
+@pytest.mark.usefixtures("limited")
+@pytest.mark.parametrize("fetch", [fetch_once, fetch_file])
+@pytest.mark.parametrize("kept_bytes", [0, -1])
+def test_a_cut_off_download_is_fetched_again_and_an_edited_one_stays(fetch, kept_bytes: int) -> None:
+    files = {name: fetch(MODEL, name) for name in FILES}
+    edited = b'{"mine": 1}\n'
+    files["other.json"].write_bytes(edited)
+    for name in ("config.json", "model.safetensors"):
+        files[name].write_bytes(FILES[name][:kept_bytes])
+    assert {name: fetch(MODEL, name).read_bytes() for name in FILES} == {**FILES, "other.json": edited}
