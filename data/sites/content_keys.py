@@ -22,7 +22,7 @@ from fedbus.data.errors import ImageFileError
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.sites.column_kinds import has_plain_ids, whole_numbers
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.days import any_days_in, days_of, is_compact_date, is_date
+from fedbus.data.tables.days import any_days_in, days_of, has_short_day_last, is_compact_date, is_date
 from fedbus.data.tables.labelled_cells import compared_cells
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.notation import Notation, numbers_in, without_unit
@@ -177,8 +177,8 @@ def _text_cell_keys(cells: Cells, notation: Notation) -> Keys:
 
 
 def _is_hashed_as_date(word: str) -> bool:
-    # Released sites have hashed 12jun2019 as a text.
-    return is_date(word) and not is_compact_date(word)
+    # The stored splits of sites have hashed 12jun2019 and 2024/5/7 as texts.
+    return is_date(word) and not is_compact_date(word) and not has_short_day_last(word)
 
 
 def _number_keys(numbers: NDArray[Any]) -> Keys:

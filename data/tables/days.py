@@ -26,9 +26,11 @@ MONTH_FIRST = "month-first"
 """Values of the option that settles the order of day and month."""
 _DATE = re.compile(
     r"(?P<first>\d{1,4}|[A-Za-z]{3,9})(?P<sign>[-/.]|\.? )(?P<second>\d{1,2}|[A-Za-z]{3,9})(?P<next>[-/.]|,? )"
-    r"(?P<third>\d{2,4})(?P<time>(?:T|,? )\d.*)?"
+    r"(?P<third>\d{1,4})(?P<time>(?:T|,? )\d.*)?"
 )
 """Matches dates such as 2024-05-31, 31.05.24 and May 31, 2024. `sign` and `next` are the two separators."""
+_SHORT_DAY_LAST = re.compile(r"\d{4}\D+\d+\D+\d(?!\d)")
+"""Matches the beginning of 2024/5/7, as Excel writes dates in Japan and China."""
 _COMPACT_DATE = re.compile(
     r"\d{1,2}(?i:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(?P<year>\d{4}|\d{2})(?P<time>[: ]\d.*)?"
 )
@@ -108,6 +110,11 @@ def is_day_range(cell: object) -> bool:
 def is_compact_date(text: str) -> bool:
     """Return whether a text is written like 12jun2019."""
     return _COMPACT_DATE.fullmatch(text) is not None
+
+
+def has_short_day_last(text: str) -> bool:
+    """Return whether a date is written like 2024/5/7."""
+    return _SHORT_DAY_LAST.match(text) is not None
 
 
 def is_month(text: str) -> bool:
@@ -191,15 +198,21 @@ def find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool:
 
 def with_month_first(text: str) -> str:
     """Return 05/13/24 for 13/05/24. Dates that are read alike in both orders, and other texts, stay as they are."""
-    match = _DATE.fullmatch(text.strip())
+    match = _parts_of(text.strip())
     if match is None or _date_format(match[0], day_first=True) == _date_format(match[0], day_first=False):
         return text
     return f"{match['second']}{match['sign']}{match['first']}{match[0][match.end('second') :]}"
 
 
+def _parts_of(text: str) -> re.Match[str] | None:
+    """Match a date of three parts. Its last part can have a single digit only if that is the day."""
+    match = _DATE.fullmatch(text)
+    return match if match and (len(match["third"]) > 1 or has_short_day_last(text)) else None
+
+
 def _day_and_month(cell: Any) -> tuple[int, int] | None:
     """Return the first two numbers of a date whose order may be in doubt, unlike 31.05.2024, May 31 or 2024-05-31."""
-    match = _DATE.fullmatch(cell) if isinstance(cell, str) else None
+    match = _parts_of(cell) if isinstance(cell, str) else None
     if match is None or match["sign"] not in "-/" or len(match["first"]) > 2 or not match["second"].isdigit():
         return None
     return int(match["first"]), int(match["second"])
@@ -212,7 +225,7 @@ def _date_format(text: str, day_first: bool) -> str | None:
     if compact := _COMPACT_DATE.fullmatch(text):
         time = _time_format(compact["time"]) if compact["time"] else ""
         return None if time is None else f"%d%b{'%Y' if len(compact['year']) == 4 else '%y'}{time}"
-    match = _DATE.fullmatch(text)
+    match = _parts_of(text)
     if match is None:
         return None
     first = match["first"]

@@ -4,7 +4,7 @@ export const MS_PER_DAY = 86_400_000;
 
 /** Three parts and an optional time, as in `2024-05-31T14:30`, `31.5.24` or `May 31, 2024`. */
 const DATE =
-  /^(?<first>\d{1,4}|[A-Za-z]{3,9})(?<sign>[-/.]|\.? )(?<second>\d{1,2}|[A-Za-z]{3,9})(?:[-/.]|,? )(?<third>\d{2,4})(?:(?:T|,? )(?<time>\d.*))?$/;
+  /^(?<first>\d{1,4}|[A-Za-z]{3,9})(?<sign>[-/.]|\.? )(?<second>\d{1,2}|[A-Za-z]{3,9})(?:[-/.]|,? )(?<third>\d{1,4})(?:(?:T|,? )(?<time>\d.*))?$/;
 /** A date of Stata or SAS, as in `12jun2019`. */
 const COMPACT = /^(\d{1,2})([A-Za-z]{3})(\d{2,4})(?:[: ](?=\d)|$)/;
 /** A month without a day, as in `2024-05`. It stands for its first day. */
@@ -53,7 +53,7 @@ export function daysOf(text: string, dayFirst: boolean, last = ''): number | nul
       month = second!;
     }
   }
-  if (day.length > 2) return null;
+  if (day.length > 2 || year.length < 2) return null;
   const days = dayNumber(yearOf(year, monthOf(month), Number(day), last || '2068-12-31'), monthOf(month), Number(day));
   const fraction = time === undefined ? 0 : timeOfDay(time);
   if (days === null || fraction === null) return null;
