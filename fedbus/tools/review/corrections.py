@@ -122,7 +122,8 @@ class _Finder:
             times = store.correction_times()
             for earlier, photo in recognise(renamed, self._sketches).items():
                 # Two photos that were both listed are different ones, unless a correction was carried over.
-                if photo not in files or times.get(photo, "") >= times[earlier]:
+                is_outdated = times.get(photo, "") >= times[earlier]
+                if photo not in files or is_outdated or store.have_shared_correction(photo, earlier):
                     found[earlier] = index_of[photo]
         return found
 

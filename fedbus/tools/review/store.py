@@ -153,6 +153,11 @@ class Store:
         """Return when each photo's newest correction was made. Later times sort last."""
         return dict(self._database.execute("SELECT photo, made_at FROM corrections ORDER BY number"))
 
+    def have_shared_correction(self, photo: str, other: str) -> bool:
+        """Return whether two photos have ever got the same class at the same time, as copying a correction does."""
+        of_photo = "SELECT label, made_at FROM corrections WHERE photo = ?"
+        return self._database.execute(f"{of_photo} INTERSECT {of_photo}", (photo, other)).fetchone() is not None
+
     def correct(self, photo: str, label: str | None, made_at: str | None = None) -> int:
         """Add a correction, and return its number. None takes a correction back. A copied one keeps its time."""
         made_now = "strftime('%Y-%m-%d %H:%M:%f')"

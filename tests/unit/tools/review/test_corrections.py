@@ -485,6 +485,7 @@ async def test_a_correction_follows_a_photo_that_was_renamed_and_prepared_for_an
     assert next_run(others) == {1: "leek"}
     correct_on_page(await listed(others, run=2), others[1], "apple")
     assert next_run(others) == {1: "apple"}
+    assert next_run() == {1: "apple"}, "with the first names and the first model again"
 
 
 @pytest.mark.parametrize("spot", [32, 2], ids=["another scene", "the same camera"])
