@@ -8,6 +8,7 @@ import json
 import os
 import re
 import signal
+import socket
 import struct
 import sys
 from collections.abc import AsyncIterator
@@ -32,6 +33,8 @@ from fedbus.agents.core.schemas.events import (
     UserEvaluated,
     UserJoined,
 )
+from fedbus.tools.sites.budget import Ledger
+from fedbus.tools.sites.protections import Protections
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only, patients
 from tests.conftest import wait_for
@@ -225,6 +228,7 @@ async def test_a_token_opens_only_its_own_site_and_can_be_replaced_during_a_run(
     await shell.run("site", "revoke", "bern")
     assert await federation.sites["bern"].ended() == 1
     assert "the token is revoked" in federation.sites["bern"].said
+    await check_a_start_keeps_options_unless_it_is_refused(federation)
     assert re.search(r"bern +revoked.*\n.*lyon +connected", await shell.run("site", "list"))
     hold.unlink()
     await federation.invite("bern")
@@ -340,6 +344,20 @@ def pid_of(federation: Federation, name: str) -> int:
             if child.name() == name or os.readlink(f"/proc/{child.pid}/fd/2").endswith(f"/{name}.log"):
                 return child.pid
     raise AssertionError(f"{name} does not run")
+
+
+async def check_a_start_keeps_options_unless_it_is_refused(federation: Federation) -> None:
+    """Start a site with the revoked token of bern, in a new folder."""
+    shell, folder = federation.shell, federation.folder / "trial"
+    words = ("--token", federation.tokens["bern"], "--data", "bern.csv", "-o", "trial", "--keep-scores")
+    assert "revoked" in await shell.run("site", "join", federation.url, *words, "--epsilon", "8", code=1)
+    assert (Protections.of_site(folder), Ledger.of_site(folder)) == (None, None)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        waiting = await shell.start("site", "join", f"http://127.0.0.1:{closed.getsockname()[1]}", *words)
+        await waiting.says("cannot reach the coordinator")
+        await waiting.stop()
+    assert Protections.of_site(folder).keeps_scores
 
 
 async def test_a_site_sends_its_token_only_over_https(shell: Shell) -> None:

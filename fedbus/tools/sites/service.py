@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -81,23 +81,27 @@ async def serve_site(
     """
     async with contextlib.AsyncExitStack() as stack:
         stack.enter_context(_locked(folder))
-        protections.keep(folder)
         book = StudyBook(folder)
         protect_results(folder / to_file_name(request.name) for request in book.requests())
-        _choose_asking(book, asks)
-        _keep_budget(setup.budget, folder)
-        setup = with_secret(setup, folder)
+
+        @cache
+        def keep_options() -> None:
+            protections.keep(folder)
+            _choose_asking(book, asks)
+            _keep_budget(setup.budget, folder)
 
         gateway = SiteGateway(await stack.enter_async_context(http_client(address)), partial(append_entry, folder))
         objects = ClientObjects(address, default_cache())
         stack.push_async_callback(objects.close)
         coordinator = without_login(address.url)
-        listed = await _introduce(gateway, is_known=book.has_reached(coordinator))
+        # A start that is refused changes no option. One that waits keeps them, because the next may rely on that.
+        listed = await _introduce(gateway, is_known=book.has_reached(coordinator), before_waiting=keep_options)
+        keep_options()
         book.note_reached(coordinator)
         site = SiteContext(
             name=listed.site,
             coordinator=coordinator,
-            setup=setup,
+            setup=with_secret(setup, folder),
             folder=folder,
             policy=protections.policy,
             only_run=protections.only_run,
@@ -159,7 +163,7 @@ def _choose_asking(book: StudyBook, asks: bool) -> None:
         log.info("with --no-ask, this site takes part in every study that you have not refused")
 
 
-async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:
+async def _introduce(gateway: SiteGateway, *, is_known: bool, before_waiting: Callable[[], None]) -> SiteRuns:
     """Return the gateway's first list of runs, which also has the site's name. Wait while it is unreachable.
 
     A response from something other than a gateway counts as a refusal here, because the address may be wrong. Later
@@ -171,6 +175,11 @@ async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:
             to reach the gateway.
     """
     retries = Retries()
+
+    async def pause(reason: str) -> None:
+        before_waiting()
+        await retries.pause(f"cannot reach the coordinator: {reason}")
+
     was_refused = False
     while True:
         try:
@@ -179,12 +188,12 @@ async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:
             refusal = GatewayRefusedError(error.message, hint=f"copy the whole token again, or {_NEW_TOKEN}")
         except ForeignResponseError as error:
             if is_known:
-                await retries.pause(f"cannot reach the coordinator: {error.message}")
+                await pause(error.message)
                 continue
             hint = "check the address; if it is right, the coordinator has to check its proxy, or upgrade fedbus"
             refusal = GatewayRefusedError(error.message, hint=hint)
         except GatewayUnreachableError as error:
-            await retries.pause(f"cannot reach the coordinator: {error.message}")
+            await pause(error.message)
             continue
         if was_refused:
             raise refusal
