@@ -62,9 +62,19 @@ def _lines(content: Settings, table: str = "") -> Iterator[str]:
     if table and plain:
         yield f"\n[{table}]"
     for name, value in plain.items():
-        # JSON strings, numbers, booleans and lists are valid TOML.
-        key = name if re.fullmatch(r"[\w-]+", name, re.ASCII) else json.dumps(name)
-        yield f"{key} = {json.dumps(value, ensure_ascii=True)}"
+        key = name if re.fullmatch(r"[\w-]+", name, re.ASCII) else _literal(name)
+        yield f"{key} = {_literal(value)}"
     for name, value in content.items():
         if isinstance(value, Mapping):
             yield from _lines(value, f"{table}.{name}" if table else name)
+
+
+def _literal(value: object) -> str:
+    """Return a text, number, boolean or list as TOML, in ASCII."""
+    # JSON is valid TOML, except that it escapes a character such as an emoji as two surrogates.
+    text = json.dumps(value, ensure_ascii=False)
+    return re.sub(r"[^ -~]", lambda found: _escaped(ord(found[0])), text)
+
+
+def _escaped(code: int) -> str:
+    return f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}"
