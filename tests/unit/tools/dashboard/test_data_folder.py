@@ -105,3 +105,31 @@ def test_a_folder_that_cannot_be_written_is_explained(tmp_path: Path) -> None:
     (tmp_path / "data").write_text("")
     with pytest.raises(UploadsUnavailableError, match="cannot store files"):
         folder_in(tmp_path).begin("x", files=1, size=1)
+
+
+def test_an_upload_may_reach_its_limits_and_what_it_has_announced(tmp_path: Path) -> None:
+    folder = folder_in(tmp_path, max_data_files=2, max_data_bytes=10)
+    folder.begin("earlier", files=1, size=3)
+    entry = folder.begin("x", files=2, size=7)
+    folder.write(entry.id, part("/".join("a" * 32), b"12") + part("x" * 255, b"345"))
+    # Sending the beginning of a file again neither shortens it, nor makes room.
+    folder.write(entry.id, part("x" * 255, b"3"))
+    for body in (part("third", b""), part("x" * 255, b"678", offset=3)):
+        with pytest.raises(UploadError, match="more files or bytes"):
+            folder.write(entry.id, body)
+    with pytest.raises(UploadError, match="5 of 7 bytes"):
+        folder.complete(entry.id)
+    folder.write(entry.id, part("x" * 255, b"67", offset=3))
+    assert folder.complete(entry.id).is_complete
+
+
+def test_data_of_a_run_stay_and_an_interrupted_deletion_is_finished(tmp_path: Path) -> None:
+    folder = folder_in(tmp_path)
+    with_run, deleted, newest = (folder.begin(name, files=1, size=0) for name in ("with run", "deleted", "newest"))
+    folder.update(with_run, runs=("heart",), used=datetime(2020, 1, 1, tzinfo=UTC))
+    folder.folder(deleted.id).rename(tmp_path / "data" / f"{deleted.id}.deleted")
+    folder.delete("..")
+    assert [entry.name for entry in folder.entries()] == ["newest", "with run"]
+    assert {path.name for path in (tmp_path / "data").iterdir()} == {with_run.id, newest.id}
+    folder.update(folder.entry(with_run.id), runs=())
+    assert [entry.name for entry in folder.entries()] == ["with run", "newest"]

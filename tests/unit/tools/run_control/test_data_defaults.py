@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 from typing import Any
@@ -12,11 +13,12 @@ import pytest
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dataset, write_dataset
+from fedbus.data.dataset import HELD_OUT, Dataset, DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.partition import partition
 from fedbus.data.tables.schema import TableSchema
-from fedbus.tools.run_control.data_defaults import PartitionChoice, partition_for
+from fedbus.tools.run_control.data_defaults import PartitionChoice, partition_for, partition_of_all, without_held_out
 from fedbus.tools.run_control.default_model import ensure_artifacts, fits
+from fedbus.tools.run_control.unused_examples import describe_unused, unused_in
 
 
 def write(folder: Path, owners: list[str | None]) -> Dataset:
@@ -72,6 +74,55 @@ def test_the_users_of_a_table_get_enough_rows_for_a_rare_class(rows, expected, t
 
     assert partition_for(manifest)[:2] == expected
     assert partition_for(manifest, users=30).users == 30
+
+
+@pytest.mark.parametrize(
+    ("owners", "given", "expected"),
+    [
+        ([None] * 3, {}, (3, 1)),
+        ([None] * 45, {}, (10, 5)),
+        ([None] * 300, {}, (14, 22)),
+        ([None] * 450, {}, (20, 23)),
+        ([None] * 45, {"examples": 20}, (3, 15)),
+        ([None] * 45, {"users": 4}, (4, 12)),
+        (["a"] * 7 + ["b"] * 3, {}, (2, 7)),
+    ],
+)
+def test_a_partition_of_all_examples_has_few_large_users(owners, given, expected, tmp_path) -> None:
+    assert partition_of_all(write(tmp_path, owners).manifest, **given)[:2] == expected
+
+
+def test_a_number_of_users_may_count_the_held_out_owners(tmp_path: Path) -> None:
+    data = write(tmp_path / "users", [*"aabc"])
+    assert without_held_out(4, data.manifest, tmp_path / "users") == 4
+    write(tmp_path / HELD_OUT, [*"cde"])
+    assert [without_held_out(users, data.manifest, tmp_path / "users") for users in range(2, 7)] == [2, 3, 3, 3, 6]
+
+
+@pytest.mark.parametrize(
+    ("chosen", "used", "advice"),
+    [
+        ((3, 7, "by-user"), None, []),
+        ((3, 2, "by-user"), 6, ["examples_per_user=7"]),
+        ((2, 7, "by-user"), 14, ["users=3"]),
+        ((2, 2, "by-user"), 4, ["users=3", "examples_per_user=7"]),
+        ((4, 2, "iid"), 8, ["examples_per_user=6"]),
+    ],
+)
+def test_unused_examples_are_counted_with_the_settings_that_use_all(chosen, used, advice, tmp_path) -> None:
+    write(tmp_path, [*"abc" * 7])
+    sentence = unused_in(tmp_path, PartitionChoice(*chosen), 0)
+    assert f"{used} of the 21" in sentence if used else not sentence
+    assert re.findall("`(.*?)`", sentence) == advice
+
+
+def test_a_class_that_no_user_gets_is_named(tmp_path: Path) -> None:
+    header = DatasetManifest(name="x", licence="x", notice="", classes=("rare", "usual"), values=1)
+    entries = [ExampleEntry(id=str(at), source="", label=label) for at, label in enumerate(["usual", "rare"] * 2)]
+    write_dataset(tmp_path, header, entries, np.zeros((4, 1), np.float32))
+    for owned, is_named in (([[0], [2]], True), ([[0], [1]], False)):
+        sentence = describe_unused(load_dataset(tmp_path), owned, PartitionChoice(2, 1, "iid"), "The run")
+        assert ("rare" in sentence, "usual" in sentence) == (is_named, False)
 
 
 def test_the_choice_is_shown_with_its_options() -> None:
