@@ -5,6 +5,7 @@ import { areComparable } from '../../runs/best';
 import { hasEvaluations, onlyGuesses } from '../../runs/contents';
 import { isNamed, valueIn } from '../../runs/criterion';
 import { formatSeconds } from '../../runs/durations';
+import type { Playback } from '../../runs/playback';
 import { heldOutCount } from '../../runs/result';
 import { explainRound } from '../../runs/round_explanation';
 import {
@@ -15,6 +16,7 @@ import {
   phaseOf,
   rejectedTasks,
   type RoundView,
+  type TaskView,
 } from '../../runs/round_view';
 import { measuresOwn, ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
 import { settingsOf } from '../../runs/settings_table';
@@ -114,7 +116,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         <>
           {/* Helpers are the parties that unmask the round's sum, if its updates are masked. */}
           {round.has.helpers.length > 0 && <HelperSteps view={view} round={round} />}
-          <RejectedUpdates round={round} />
+          <RejectedUpdates playback={run.playback} round={round} />
           {view.real_users.size > 0 && round.planned_at !== null && <Sites run={run} until={number} />}
           {/* The server has `labels` only for simulated users. */}
           <Card title={view.has.labels ? 'Users' : 'Timeline'} id="users">
@@ -304,8 +306,16 @@ function StageDurations({ round }: { round: RoundView }): JSX.Element | null {
   );
 }
 
+/** Return the client whose update was rejected. The task itself names another one if that has done it since. */
+function rejectedClient(playback: Playback, { user, client, refused_at }: TaskView): string {
+  for (const { event, time } of playback.eventsOf(user)) {
+    if (event?.type === 'fedbus.update.rejected' && time === refused_at) return event.data.client || client;
+  }
+  return client;
+}
+
 /** List the rejected updates with their reasons. */
-function RejectedUpdates({ round }: { round: RoundView }): JSX.Element | null {
+function RejectedUpdates({ playback, round }: { playback: Playback; round: RoundView }): JSX.Element | null {
   const run = useRunName();
   const rejected = rejectedTasks(round);
   const [shown, more] = useFirstRows(rejected, MAX_REJECTED, 'rejected updates');
@@ -321,7 +331,7 @@ function RejectedUpdates({ round }: { round: RoundView }): JSX.Element | null {
             <td>
               <ExternalText>{task.reason}</ExternalText> <code>{task.code}</code>
             </td>
-            <td>{task.client}</td>
+            <td>{rejectedClient(playback, task)}</td>
             <td>{isCounted(task) ? 'a later update was accepted' : stateOf(task)}</td>
           </tr>
         ))}
