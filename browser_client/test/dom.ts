@@ -20,8 +20,9 @@ let drawPage = (): void => undefined;
 
 /** Call this once at the top of a test file. Files share this module, so it cannot register the hooks itself. */
 export function useDom(): void {
+  // This is no stub, because a request can outlive its test. Vitest restores Node's `fetch` when it removes the DOM.
+  globalThis.fetch = () => Promise.reject(new TypeError('offline'));
   beforeEach(() => {
-    vi.stubGlobal('fetch', () => Promise.reject(new TypeError('offline')));
     vi.stubGlobal('Path2D', blankCanvas);
     vi.spyOn(HTMLCanvasElement.prototype, 'getContext').mockImplementation(blankCanvas as never);
   });

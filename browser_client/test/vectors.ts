@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import type { Images } from '../src/training/shards';
 
 export function vectors<T>(name: string): T {
-  return JSON.parse(readFileSync(new URL(`../../tests/vectors/${name}.json`, import.meta.url), 'utf-8')) as T;
+  return JSON.parse(readFileSync(`${import.meta.dirname}/../../tests/vectors/${name}.json`, 'utf-8')) as T;
 }
 
 export function bytes(base64: string): Uint8Array<ArrayBuffer> {
