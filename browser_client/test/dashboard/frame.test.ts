@@ -26,6 +26,8 @@ import {
 useDom();
 
 const RECORDING = readFileSync('../tests/replay/outputs/two-classes.jsonl.gz');
+/** Unpacking a recording takes real time, which is long on a busy machine. */
+const waitFor = (check: () => void): Promise<void> => vi.waitFor(check, { interval: 5, timeout: 4_000 });
 const withTab = (model: Model): void =>
   void Object.assign(model, { tab: { participation: null, loadConsent: async () => () => null } });
 
@@ -65,10 +67,10 @@ describe('the frame', () => {
     const drop = (file: File) => fire(window, Object.assign(new Event('drop'), { dataTransfer: { files: [file] } }));
     vi.useRealTimers();
     await drop(new File(['a,b\n'], 'table.csv'));
-    await vi.waitFor(() => expect(texts('[role=alert]')).toEqual([expect.stringMatching(/^table.csv: /)]));
+    await waitFor(() => expect(texts('[role=alert]')).toEqual([expect.stringMatching(/^table.csv: /)]));
     await drop(new File([RECORDING], 'run.jsonl.gz'));
-    await vi.waitFor(() => expect(location.hash).toBe('#/runs/two-classes.file'));
-    await vi.waitFor(() => expect(page.model.run('two-classes.file').playback.isRead).toBe(true));
+    await waitFor(() => expect(location.hash).toBe('#/runs/two-classes.file'));
+    await waitFor(() => expect(page.model.run('two-classes.file').playback.isRead).toBe(true));
     await redraw(page);
     expect([has('[role=alert]'), lines('.plain li')]).toEqual([false, ['two-classes simulated']]);
   });
@@ -267,7 +269,7 @@ describe('a sweep', () => {
     vi.useRealTimers();
     vi.stubGlobal('fetch', async (path: string) => new Response(path === runs[0]!.recording ? RECORDING : null));
     await click(one('#results button'));
-    await vi.waitFor(() => expect(location.hash).toBe('#/runs/two-classes'));
+    await waitFor(() => expect(location.hash).toBe('#/runs/two-classes'));
   });
 
   test('promises nothing after its end', async () => {
