@@ -9,6 +9,7 @@ from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, Scaling, TableSchema
 from fedbus.run_settings import WrongArgumentError, request_of
+from fedbus.tools.experiments import experiment_run
 from fedbus.tools.experiments.cross_validation import _standardised_anew, make_folds
 from fedbus.tools.run_control.data_defaults import users_in
 from fedbus.tools.run_control.resolving import PreparedRun
@@ -76,3 +77,23 @@ def test_labels_that_only_the_person_explains_are_guessed(tmp_path):
     assert result.table()[["auc", "central_accuracy", "central_auc"]].notna().all(axis=None)
     assert 0.35 < result.mean < 0.65
     assert result.table()["examples"].to_list() == [240] * 5
+
+
+def test_each_person_is_held_out_once_and_never_shapes_the_training_of_that_fold(tmp_path, monkeypatch):
+    # A model for these rows would take torch to build.
+    monkeypatch.setattr(experiment_run, "check_model", lambda config, sources: None)
+    random = np.random.default_rng(0)
+    doses = {f"p{at}": random.normal(10 * at, 20, 4 + 2 * at).round(1) for at in range(6)}
+    lines = [f"{name},{dose},{('no', 'yes')[at % 2]}" for name in doses for at, dose in enumerate(doses[name])]
+    (tmp_path / "doses.csv").write_text("\n".join(["patient,dose,ill", *lines]))
+    data = fedbus.prepare(tmp_path / "doses.csv", tmp_path / "data", label="ill", user="patient")
+    sources = RunSources(users=data.folder / "users", partition="by-user")
+    folds = make_folds(PreparedRun(run_in_python(users=6, examples_per_user=14).config, sources), 3, tmp_path)
+    assert sorted(name for fold in folds for name in fold.held_out) == [*doses]
+    for run, held_out, _ in folds:
+        training, tested = load_dataset(run.sources.users), load_dataset(run.sources.evaluated_on)
+        others = {name: values for name, values in doses.items() if name not in held_out}
+        assert (users_in(training.manifest), users_in(tested.manifest)) == ({*others}, {*held_out})
+        assert (run.config.users, run.config.images_per_user) == (len(others), max(map(len, others.values())))
+        seen, unseen = (np.concatenate([doses[name] for name in names]) for names in (others, held_out))
+        assert np.sort(tested.examples.ravel()) == pytest.approx((np.sort(unseen) - seen.mean()) / seen.std(), abs=1e-4)

@@ -9,11 +9,16 @@ import pytest
 
 from benchmarks.fits.coverage import LABELS, SITES, Case, drawn_rows, measure, truth_of
 from fedbus.agents.core.learning.algebra import positive_part
-from fedbus.statistics.fits.formula import Rows
+from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL
+from fedbus.agents.core.schemas.measures import MEAN_ERROR
+from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.interface import FitFailedError, Solved
 from fedbus.statistics.fits.model import read_model
+from fedbus.statistics.fits.noisy import histograms
 from fedbus.statistics.fits.noisy.bounded_sums import features_of, outputs_of, probabilities_of
+from fedbus.statistics.fits.noisy.scores import bounded_scores, scores_in
 from fedbus.statistics.fits.noisy_schedule import SHARES
+from fedbus.statistics.fits.noisy_state import Features, Histogram, NoisyPredictor
 from fedbus.statistics.fits.row_terms import log_probabilities
 
 
@@ -94,3 +99,65 @@ def test_recordings_keep_their_models(model, digest):
     case = Case(model, "three classes", 3000, 8.0)
     codes = np.random.RandomState(0).randint(0, [[100], [200], [5], [2], [4], [3]], (6, case.rows))
     assert hashlib.sha256(solved(case, Rows(case.formula, codes.astype(float))).model).hexdigest()[:12] == digest
+
+
+def scored(label: Variable, labels: np.ndarray, noise: float, **of_predictor: float):
+    """Return 200 numbers from -0.5 to 0.5 with ties, and the scores of a model whose output is that number."""
+    numbers = np.linspace(-0.5, 0.5, 200).round(1) + 0.01
+    identity = Features(input=0, knots=(-1, 1), values=[(-1, 1, 0)])
+    predictor = NoisyPredictor(constant=1, features=[identity], coefficients=(0, 1), hessian_scale=1, **of_predictor)
+    rows = Rows(Formula(inputs=(Variable(name="x"),), label=label), np.array([numbers, labels]))
+    return numbers, scores_in(bounded_scores(predictor, rows), noise, predictor, rows.formula)
+
+
+ILL = Variable(name="ill", levels=("no", "yes"))
+RISKS = np.linspace(-0.5, 0.5, 200) + np.random.default_rng(0).normal(0, 0.3, 200)
+
+
+def test_the_sums_of_a_classifier_give_its_accuracy_and_its_auc_with_the_noise_of_that():
+    is_ill = RISKS > 0.2
+    numbers, scores = scored(ILL, is_ill, 2, centre=0, reach=1)
+    auc = (1 + np.sign(numbers[is_ill, None] - numbers[~is_ill]).mean()) / 2
+    pairs = is_ill.sum() * (~is_ill).sum() / 200 * np.sqrt(1 - 0.35**2)
+    expected = {
+        "accuracy": np.mean((numbers > 0) == is_ill),
+        "auc": auc,
+        "noise_of_auc": 2 * np.hypot(auc, 1 - auc) / pairs,
+    }
+    assert (scores.examples, scores.means) == (200, pytest.approx(expected))
+
+
+@pytest.mark.parametrize(("cases", "noise", "is_sent"), [(100, 7, True), (100, 8, False), (7, 1, True), (6, 1, False)])
+def test_no_score_is_sent_that_would_be_mostly_noise(cases, noise, is_sent):
+    assert bool(scored(ILL, np.arange(200) < cases, noise, centre=0, reach=1)[1]) == is_sent
+
+
+def test_the_sums_of_a_regression_give_its_errors_in_the_units_of_all_scores():
+    cost, labels = Variable(name="cost", centre=700, spread=40), 700 + 100 * RISKS
+    numbers, scores = scored(cost, labels, 0.01, centre=700, reach=200)
+    errors = labels - (700 + 200 * numbers)
+    expected = {
+        "loss": np.mean((errors / 40) ** 2),
+        LABEL: cost.standardised(labels).mean(),
+        SQUARED_LABEL: np.mean(cost.standardised(labels) ** 2),
+        MEAN_ERROR.key: np.abs(errors).mean(),
+    }
+    assert {name: scores.means[name] for name in expected} == pytest.approx(expected)
+    limit = 0.01 * 0.13 / scores.means["noise_of_r2"]
+    assert [bool(scored(cost, labels, share * limit, centre=700, reach=200)[1]) for share in (0.99, 1.01)] == [
+        True,
+        False,
+    ]
+
+
+def test_counts_within_the_noise_are_taken_for_none():
+    def levels(*counts):
+        return histograms.clear_levels(Histogram(knots=(0, 1, 2), counts=counts), noise=4).counts
+
+    def knots(*counts):
+        kept = histograms.clear_knots(Histogram(knots=(10, 20, 30, 40)), np.array(counts, float), noise=4)
+        return kept.knots, kept.counts
+
+    assert [levels(50, 4, 5, 12), levels(-3, -1, -2, 13)] == [(50, 0, 5, 0), (0, 4, 0, 13)]
+    assert knots(7, 6, 50, -2, 13) == ((10, 30), (7, 50, 13))
+    assert knots(5, -3, 50, -2, 12) == ((30, 40), (50, 2, 0))

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import hashlib
+import re
+from dataclasses import replace
 from itertools import permutations
 
 import numpy as np
 import pytest
 from scipy import stats
 from statsmodels.discrete.discrete_model import MNLogit
+from statsmodels.genmod.families import Binomial, Gaussian
+from statsmodels.genmod.generalized_linear_model import GLM
 
 from fedbus.agents.core.learning import algebra
 from fedbus.agents.core.learning.calibration import pooled_calibration
 from fedbus.agents.core.learning.integer_sums import UNIT
-from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS
+from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS, FitAnswer
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.person_counts import UNKNOWN, Persons
 from fedbus.statistics.fits import basis, risk_sets
 from fedbus.statistics.fits.clusters import cluster_correction, clusters_of, sandwich, score_products
@@ -24,12 +29,14 @@ from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.interface import FitFailedError, SumsTooLargeError, as_integers
 from fedbus.statistics.fits.knots import counts_on, grid_of, knots_of
-from fedbus.statistics.fits.local import derivatives_at, without_held_out
+from fedbus.statistics.fits.linear import LinearFit
+from fedbus.statistics.fits.local import derivatives_at, fitted_alone, without_held_out
 from fedbus.statistics.fits.model import read_model
 from fedbus.statistics.fits.newton import newton_step
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.statistics.fits.smoothing import Penalties
 from fedbus.statistics.fits.survival import observed_risk, predicted_risks
+from fedbus.statistics.fits.table_fit import TableFit
 
 ILL = Variable(name="ill", levels=("no", "yes"))
 DIED = Variable(name="died", is_yes_no=True)
@@ -53,9 +60,9 @@ def rows_of(seed: int, family: str = "classes", count: int = 400, effect=lambda 
     return Rows.of_encoded(formula, values, label=np.minimum(times, followed), event=times <= followed)
 
 
-def solve(name: str, parts: list, is_away=lambda number: False):
+def solve(name: str | TableFit, parts: list, is_away=lambda number: False):
     """Return the model, the result and the rounds. A part is rows or an owner, and the last one can be away."""
-    fit = fit_named(name)
+    fit = fit_named(name) if isinstance(name, str) else name
     contributors = [fit.contributor_of(part) if isinstance(part, Rows) else part for part in parts]
     solved = fit.start(contributors[0].rows.formula)
     for number in range(1, MAX_FIT_ROUNDS + 1):
@@ -67,6 +74,12 @@ def solve(name: str, parts: list, is_away=lambda number: False):
         if solved.result:
             return read_model(solved.model), solved.result, number
     raise AssertionError("the fit has outlasted its rounds")
+
+
+def gap_between(first, second, rows: Rows) -> np.ndarray:
+    """Return the differences of two models' predictors. Those of Cox's model have no level."""
+    gap = first.predictors(rows) - second.predictors(rows)
+    return gap - gap.mean() if rows.formula.event else gap
 
 
 def test_products_and_inverses_are_accurate_and_do_not_depend_on_the_order_of_the_additions():
@@ -179,16 +192,18 @@ def test_limits_are_refused_with_their_numbers():
             as_integers(np.array([wrong]), contributors=3)
 
 
+@pytest.mark.parametrize("by_site", [False, True])
 @pytest.mark.parametrize("family", FAMILIES)
-def test_the_scored_model_is_that_of_a_fit_without_the_held_out_rows(family):
+def test_the_scored_model_is_that_of_a_fit_without_the_held_out_rows(family, by_site):
+    fit = LinearFit(has_site_intercepts=by_site)
     own, *others = (rows_of(seed, family) for seed in range(3))
     training, held_out = own[:320], own[320:]
-    together = solve("linear", [own, *others])[0]
-    expected = solve("linear", [training, *others])[0]
+    together = solve(fit, [own, *others])[0]
+    expected = solve(fit, [training, *others])[0]
     sent = derivatives_at(together, np.array(together.origin.coefficients), own)
 
     def distance(model) -> float:
-        return float(np.std(model.predictors(held_out) - expected.predictors(held_out)))
+        return float(np.abs(gap_between(model, expected, held_out)).mean())
 
     assert distance(without_held_out(together, training, held_out, sent)) < 0.02 * distance(together)
 
@@ -375,3 +390,94 @@ def test_the_effects_of_an_additive_model_add_up_to_its_predictions():
     ]
     np.testing.assert_allclose(effects["", ""] + np.sum(by_column, axis=0), model.predictors(rows)[0], atol=1e-9)
     assert [(each.kind, each.reference) for each in result.effects if each.column == "smokes"] == [("level", "no")]
+
+
+def visits_at_sites(family: str) -> list[Rows]:
+    """Return three sites of unequal size and outcome, with three rows for each person."""
+    sites = [rows_of(seed, family, 60 + 15 * seed, lambda a, seed=seed: a + seed - 1) for seed in range(3)]
+    return [replace(rows, persons=Persons(np.arange(len(rows)) // 3, most_rows=3)) for rows in sites]
+
+
+@pytest.mark.parametrize("is_clustered", [False, True])
+@pytest.mark.parametrize("by_site", [False, True])
+@pytest.mark.parametrize("family", ["classes", "quantity"])
+def test_intercepts_of_sites_and_clusters_give_the_slopes_and_errors_of_the_pooled_rows(family, by_site, is_clustered):
+    sites = visits_at_sites(family)
+    model, result, _ = solve(LinearFit(has_site_intercepts=by_site, is_clustered=is_clustered), sites)
+
+    pooled = Rows(sites[0].formula, np.hstack([rows.columns for rows in sites]))
+    intercepts = np.eye(3).repeat([*map(len, sites)], axis=0) if by_site else np.ones(225)
+    design = np.column_stack([pooled.columns[:3].T, intercepts])
+    fit = GLM(pooled.labels, design, Binomial() if family == "classes" else Gaussian()).fit()
+    covariance, freedom = fit.cov_params(), fit.df_resid
+    if is_clustered:
+        by_person = (design * fit.resid_response[:, None]).reshape(75, 3, -1).sum(axis=1)
+        influences = by_person @ fit.normalized_cov_params
+        covariance = influences.T @ influences * 75 / 74 * (224 / freedom if family == "quantity" else 1)
+        freedom = 74
+    errors = np.sqrt(covariance.diagonal())
+    reach = stats.t.ppf(0.975, freedom if family == "quantity" else np.inf) * errors
+    found = [(each.estimate, each.standard_error, each.high - each.estimate) for each in result.effects[1:]]
+    np.testing.assert_allclose(found, np.transpose([fit.params, errors, reach])[:3], rtol=5e-4)
+    assert fit.family.fitted(model.predictors(pooled)).mean() == pytest.approx(pooled.labels.mean(), abs=1e-4)
+    assert ("own" in result.method, "75 clusters" in result.method) == (by_site, is_clustered)
+
+
+@pytest.mark.parametrize(
+    ("persons", "outcome"), [(9, "need 10 persons"), (10, "10 clusters"), (39, "39 clusters"), (40, "^$")]
+)
+def test_few_clusters_stop_a_fit_or_get_a_note(persons, outcome):
+    rows = replace(rows_of(0, "quantity", 120), persons=Persons(np.arange(120) % persons, most_rows=14))
+    try:
+        said = " ".join(solve(LinearFit(is_clustered=True), [rows])[1].notes)
+    except FitFailedError as error:
+        said = error.message
+    assert re.search(outcome, said)
+
+
+def test_a_column_that_is_constant_within_each_site_gives_way_to_their_intercepts():
+    sites = visits_at_sites("quantity")
+    for size, rows in enumerate(sites):
+        rows.columns[1] = size
+    _, result, _ = solve(LinearFit(has_site_intercepts=True), sites)
+    assert [effect.column for effect in result.effects] == ["", "a", "c"]
+    assert result.notes[-1].endswith("each site: b.")
+
+
+CURRENT = FitAnswer(min_count=10, stops_for_doubts=True)
+
+
+@pytest.mark.parametrize(
+    ("settings", "answers", "expected"),
+    [
+        ({}, [CURRENT, CURRENT], (True, False)),
+        ({}, [CURRENT, FitAnswer(min_count=10, has_clusters=True)], (False, True)),
+        ({}, [], (False, False)),
+        ({"sites": ("bern",)}, [CURRENT], (False, False)),
+        ({"protection": object()}, [CURRENT, CURRENT], (False, False)),
+    ],
+)
+def test_intercepts_need_several_unmasked_sites_that_all_can_and_clusters_only_one(settings, answers, expected):
+    fit = LinearFit().at_sites(RunConfig.model_construct(**{"sites": ("bern", "lyon")} | settings), answers)
+    model = solve(fit, [rows_of(0, "quantity", 30)])[0]
+    assert (model.basis.has_site_intercepts, model.is_clustered) == expected
+
+
+@pytest.mark.parametrize("family", FAMILIES)
+def test_the_local_baseline_owes_nothing_to_the_other_sites(family):
+    own, other = rows_of(0, family), rows_of(1, family, effect=lambda a: 1 - 2 * a)
+    together = solve(LinearFit(has_site_intercepts=True), [own, other])[0]
+    assert np.abs(gap_between(fitted_alone(together, own), solve("linear", [own])[0], own)).max() < 0.05
+
+
+def test_the_notes_count_the_rows_left_out_and_name_categories_without_rows_or_without_a_name():
+    rows = rows_of(0, "quantity", 60)
+    ward = Variable(name="ward", levels=("north", "typo", "south", "other"))
+    formula = rows.formula.model_copy(update={"inputs": (*rows.formula.inputs[:2], ward)})
+    rows.columns[2] = np.resize([0, 2, 3], 60)
+    rows.columns[0, :2] = rows.columns[1, 1:6] = np.nan
+    result = solve("linear", [Rows(formula, rows.columns)])[1]
+    incomplete, empty = result.other_notes
+    assert re.search(r"60 rows.* 54, .* 6 rows.*\(b: 5, a: 2\)", incomplete)
+    assert re.findall(r"= '(\w+)'", empty) == ["typo"]
+    assert ['"other"' in warning for warning in result.warnings] == [True]

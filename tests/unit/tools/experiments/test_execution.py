@@ -13,17 +13,19 @@ from typing import Any
 import pytest
 
 import fedbus
+from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.free_memory import available_memory
 from fedbus.tools.experiments.execution import simulate_runs
-from fedbus.tools.experiments.experiment_run import ExperimentRun
+from fedbus.tools.experiments.experiment_run import ExperimentRun, with_digest
 from fedbus.tools.experiments.local_runner import runs_that_fit, share_of
 from fedbus.tools.experiments.recordings import RunRecordings
 from fedbus.tools.experiments.run_claims import Claims
 from fedbus.tools.experiments.run_progress import ExperimentProgress, RunAdvanced, RunBegan, RunDone, RunElsewhere
 from fedbus.tools.experiments.subprocesses import start_child
 from fedbus.tools.experiments.sweep_file import sweep_of
-from fedbus.tools.experiments.user_scores import users_file
+from fedbus.tools.experiments.user_scores import read_users, users_file
 from tests.support.small_data import few_held_out
+from tests.unit.tools.experiments.made_up import scores as made_up_scores
 
 
 def runs_of(**content: Any) -> list[ExperimentRun]:
@@ -138,6 +140,46 @@ def test_progress_counts_runs_and_estimates_the_time_left():
     assert progress.remaining_s(10) == pytest.approx(30)
     assert progress.problems == {runs[0].digest: "no memory"}
     assert progress.ended == 1
+
+
+def test_the_time_left_weighs_runs_by_their_work_and_counts_no_earlier_run_as_done_now():
+    earlier, short, long = (runs_of(rounds=rounds)[0] for rounds in (3, 2, 10))
+    progress = ExperimentProgress([earlier, short, long])
+    progress.apply(RunDone(earlier, made_up_scores(0.5)))
+    assert progress.remaining_s(60) is None
+    for step in RunBegan(short), RunBegan(long), RunAdvanced(long, 4), RunDone(short, made_up_scores(0.75), seconds=9):
+        progress.apply(step)
+    assert progress.remaining_s(60) == pytest.approx(60 * (10 - 4) / (2 + 4))
+    assert ([*progress.running], progress.ended) == ([long.digest], 2)
+
+
+def test_each_part_that_decides_a_result_gives_a_run_another_digest():
+    (run,) = runs_of()
+    sources = run.sources
+    changed = [
+        {},
+        {"config": run.config.model_copy(update={"seed": 7})},
+        {"devices": "phones"},
+        {"is_central": True},
+        {"sources": replace(sources, partition="dirichlet:0.3")},
+        {"sources": replace(sources, held_out=None)},
+        {"sources": replace(sources, complete_rows=True)},
+    ]
+    assert len({with_digest(replace(run, **change)).digest for change in changed}) == len(changed)
+    assert with_digest(replace(run, label="other")).digest == run.digest
+
+
+def test_a_run_with_local_test_sets_is_found_only_with_the_whole_file_of_its_users(tmp_path: Path):
+    (run,) = runs_of(held_back=0.34)
+    recordings = RunRecordings(tmp_path)
+    path = recordings.path_of(run)
+    path.touch()
+    assert recordings.find(run) is None
+    users_file(path).write_text("user,before,after\na,0.1,0.5\nb,0.2,0.75\n")
+    assert (recordings.find(run), read_users(path)) == (path, [0.5, 0.75])
+    users_file(path).write_text("user,before,after\na,0.1,0.5\nb,0.2,0.7")
+    with pytest.raises(MalformedRecordingError):
+        read_users(path)
 
 
 def test_free_workers_are_divided_between_the_runs_that_can_begin():

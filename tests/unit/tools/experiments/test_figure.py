@@ -116,3 +116,14 @@ def test_a_sweep_has_to_be_simulated_first(tmp_path: Path):
 def test_recordings_with_the_same_seed_are_not_averaged(tmp_path: Path):
     paths = [Path(shutil.copy(SMALL_RUN, tmp_path / f"{name}.jsonl.gz")) for name in "ab"]
     assert [(each.name, len(each.runs)) for each in read_plotted(paths).panels[""]] == [("a", 1), ("b", 1)]
+
+
+def test_bands_and_whiskers_reach_one_sample_standard_deviation_from_the_mean():
+    runs = [run(0.2, final, by_user=(final - 0.2, final)) for final in (0.4, 0.5, 0.6)]
+    central = Method("central", [run(0.1, final, is_central=True) for final in (0.75, 0.8, 0.85)])
+    plotted = Plotted({"": [Method("a", runs), central]})
+    (curves,), (bars,) = draw(plotted, x="megabytes").axes, draw(plotted, metric="users").axes
+    (band,), (level,) = curves.collections, curves.patches
+    assert {*map(tuple, band.get_paths()[0].vertices.round(6))} == {(0, 20), (10, 40), (10, 60)}
+    assert (level.get_y(), level.get_height()) == pytest.approx((75, 10))
+    assert np.round(bars.collections[0].get_segments(), 6).tolist() == [[[1, 20], [1, 40]], [[2, 40], [2, 60]]]

@@ -14,13 +14,14 @@ from fedbus.agents.core.schemas.measures import ACCURACY, named_measure
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.artifacts.task_type_names import NEXT_TOKEN
 from fedbus.tools.analysis.result_table import as_frame
-from fedbus.tools.experiments.comparison import MethodComparison
-from fedbus.tools.experiments.measures import RunMeasure
+from fedbus.tools.experiments.captions import notes_on
+from fedbus.tools.experiments.comparison import MIXED_BEST, MethodComparison
+from fedbus.tools.experiments.measures import BEST, FINAL, USERS, RunMeasure
 from fedbus.tools.experiments.results import SweepResults
 from fedbus.tools.experiments.results_text import text_table
 from fedbus.tools.experiments.run_scores import RunScores, comparable
 from fedbus.tools.experiments.scores import read_scores, scores_of
-from fedbus.tools.experiments.shown import choose_measure, for_rare_class
+from fedbus.tools.experiments.shown import choose_measure, deciding_measure, for_rare_class
 from fedbus.tools.experiments.sides import Side
 from fedbus.tools.run_control.parsing import RunFileError
 from tests.conftest import SMALL_RUN
@@ -241,3 +242,86 @@ def test_a_comparison_pairs_only_equal_seeds_and_only_on_the_same_test_examples(
         other = Side("b", finished={**second.finished, 3: replace(scores(0.5), **change)})
         with pytest.raises(RunFileError):
             MethodComparison(first, other).values()
+
+
+def test_a_target_may_be_a_perfect_score_or_a_loss_above_1_and_a_small_cost_keeps_two_digits():
+    assert [RunMeasure.parse(name).target for name in ("rounds-until-1", "seconds-until-loss=2.5")] == [1, 2.5]
+    assert [RunMeasure("megabytes").text(value, ACCURACY) for value in (0, 0.00123, 12.3)] == [
+        "0.00",
+        "0.0012",
+        "12.30",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("name", "changes", "caveat"),
+    [
+        ("final", {"needs_complete_rows": True}, "missing value"),
+        ("late", {"has_stop_rule": True}, "stop rule"),
+        ("best", {"has_stop_rule": True}, None),
+        ("final", {"has_stop_rule": True, "reported": {}}, None),
+        ("rounds-until-0.5", {"stops_by": frozenset([Criterion()])}, "stop_at"),
+        ("rounds-until-loss=0.5", {"stops_by": frozenset([Criterion()])}, None),
+        ("final", {"stops_by": frozenset([Criterion()])}, None),
+        ("seconds", {"is_virtual": True}, "virtual time of devices or wall time"),
+        ("seconds", {"is_virtual": True, "is_central": True}, "are wall time"),
+    ],
+)
+def test_a_caption_has_a_caveat_if_it_concerns_any_run_in_a_shown_measure(name, changes, caveat):
+    notes = notes_on([RunMeasure.parse(name)], [scores(0.5), replace(scores(0.5), **changes)])
+    assert [caveat in note for note in notes] == [True] * bool(caveat)
+
+
+@pytest.mark.parametrize(
+    ("measure", "changes", "warning"),
+    [
+        (FINAL, {}, None),
+        (FINAL, {"model": scores(0.5).model}, "bit for bit"),
+        (FINAL, {"dataset": "other"}, "different examples"),
+        (FINAL, {"dataset": "other", "is_central": True}, None),
+        (BEST, {"reported": {}}, MIXED_BEST),
+        (FINAL, {"reported": {}}, None),
+        (FINAL, {"has_personal": True}, "shared model"),
+        (USERS, {"has_personal": True}, None),
+        (FINAL, {"has_stalled": True}, "1 of 2 runs of B"),
+    ],
+)
+def test_a_comparison_warns_of_what_one_pair_of_runs_makes_misleading(measure, changes, warning):
+    plain = scores(0.5, users=0.4)
+    second = Side("b", finished={0: plain, 1: replace(scores(0.6, users=0.4), **changes)})
+    notes = MethodComparison(Side("a", finished={0: plain, 1: plain}), second, measure).notes
+    assert [warning in note for note in notes] == [True] * bool(warning)
+
+
+def test_each_mean_of_a_comparison_is_of_its_own_side_and_of_the_paired_seeds():
+    finals = {"a": [0.2, 0.4, 0.9], "b": [0.5, 0.7], "central": [0.8, 0.9, 0.1]}
+    a, b, central = (Side(name, finished=dict(enumerate(map(scores, values)))) for name, values in finals.items())
+    compared = MethodComparison(a, b, baselines=(central,))
+    assert compared.central_means == ["means: A 30.0%, B 60.0%, central 85.0%"]
+    assert compared.texts() == [("0", "20.0%", "50.0%", "+30.0", "80.0%"), ("1", "40.0%", "70.0%", "+30.0", "90.0%")]
+    assert MethodComparison(a, b).central_means == []
+
+
+@pytest.mark.parametrize(
+    ("wanted", "users_of_a", "is_personal", "chosen", "warns"),
+    [
+        ([], 0.5, True, USERS, False),
+        ([], 0.5, False, FINAL, False),
+        ([], None, True, FINAL, True),
+        ([BEST], 0.5, True, BEST, True),
+        ([BEST, USERS], 0.5, True, BEST, False),
+    ],
+)
+def test_personal_models_lead_if_both_methods_measure_their_users(wanted, users_of_a, is_personal, chosen, warns):
+    groups = [[scores(0.5, users=users_of_a)], [scores(0.5), scores(0.5, users=0.6, has_personal=is_personal)]]
+    warnings = []
+    assert (choose_measure(wanted, groups, warnings.append), bool(warnings)) == (chosen, warns)
+
+
+def test_runs_are_ranked_by_the_f1_of_the_rarest_class_or_by_the_loss_if_they_have_no_accuracy():
+    run = scores(0.98)
+    curves = {**run.curves, Criterion("recall", "q"): np.zeros(4), Criterion("recall", "w"): np.zeros(4)}
+    rare = replace(run, curves=curves, classes={"e": 95, "w": 3, "q": 2})
+    without_accuracy = replace(run, curves={Criterion("loss"): np.zeros(4)})
+    groups = [run], [rare], [rare, run], [without_accuracy], [without_accuracy, run]
+    assert [*map(deciding_measure, groups)] == [*map(RunMeasure.parse, ["final", "f1:q", "final", "loss", "final"])]

@@ -122,3 +122,10 @@ def test_one_seed_gives_a_difference_and_the_unit_does_not_decide_whether_seeds_
 
 def test_the_number_of_seeds_to_suggest_has_both_limits():
     assert [pairs_to_detect(difference, deviation=1) for difference in (100, 1e-4)] == [3, None]
+
+
+def test_an_interval_keeps_its_signs_and_a_column_the_digits_of_its_largest_value():
+    difference = paired_difference([0.5] * 3, [0.478, 0.488, 0.498])
+    assert interval_text(difference, POINTS) == "-1.2 points (95% interval -3.7 to +1.3)"
+    assert column_texts([0.004, 0.00001], PLAIN) == ["+0.004", "+0.000"]
+    assert "all" not in verdict_text(paired_difference([0.5], [0.75]), FINAL, ACCURACY).split()

@@ -261,3 +261,15 @@ def test_each_fold_stands_beside_its_own_baseline_and_means_count_only_finished_
     shown = [(row[0], row[4].split()[0]) for row in folds.text_table().rows]
     assert shown[:4] == [("1", "60.0"), ("2, central", "50.0"), ("3", "90.0"), ("3, central", "70.0")]
     assert shown[4:] == [("mean", "75.0"), ("mean, central", "60.0")]
+
+
+def test_a_table_of_curves_has_each_round_of_each_seed_and_leaves_gaps_empty():
+    made = results([0.5, 0.7], seeds=2)
+    first, second = made.scores
+    with_auc = {**made.scores[second].curves, Criterion("auc"): np.array([0.5, np.nan, 0.6, 0.9])}
+    table = SweepResults(
+        made.sweep, {first: made.scores[first], second: replace(made.scores[second], curves=with_auc)}
+    ).curve_table()
+    rows = [dict(zip(table.columns, row, strict=True)) for row in table.rows]
+    shown = [[row[name] for name in ("seed", "round", "megabytes", "seconds", "auc")] for row in rows[3:7]]
+    assert shown == [[0, 3, 7.5, None, None], [1, 0, 0, None, 0.5], [1, 1, 2.5, None, None], [1, 2, 5, None, 0.6]]

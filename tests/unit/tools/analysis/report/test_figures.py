@@ -1,5 +1,7 @@
 """The figures of a run with a rare class, from the scores of its models to summary, report, tables and trackers."""
 
+import re
+
 import numpy as np
 import pytest
 
@@ -17,10 +19,16 @@ from fedbus.tools.analysis.model_comparison import compare
 from fedbus.tools.analysis.report import (
     build_report,
     cost_in_words,
+    lowest_users_table,
     rare_classes_summary,
     results_in_words,
     summary_table,
+    users_caption,
+    users_table,
 )
+from fedbus.tools.analysis.report.content import LabelsReport
+from fedbus.tools.analysis.report.label_text import labels_in_a_line
+from fedbus.tools.analysis.report.rounds_text import duration
 from fedbus.tools.analysis.tables import round_rows, table_of
 from fedbus.tools.cli.results.evaluate import rare_tables
 from fedbus.tools.cli.shared.console import PlainConsole
@@ -28,6 +36,7 @@ from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.exports.tracked_values import round_metrics
 from fedbus.tools.views.run import RunView
+from fedbus.tools.views.user_statistics import UserResults, summary_of
 from tests.conftest import SMALL_RUN
 from tests.support.builders import Stream
 from tests.unit.agents.core.learning.test_scores import GREY
@@ -169,3 +178,37 @@ def test_an_old_recording_has_all_measures_but_the_auc():
     )
     assert len(recording.table("classes")) == 3 * len(report.per_class)
     assert rare_classes_summary(recording.view) == []
+
+
+def test_two_models_are_compared_example_by_example():
+    predictions = [0, 0, 0, 0, 0, 0, 1, 1, 1, 1], [0, 0, 1, 1, 1, 2, 0, 1, 2, 2]
+    outputs = [np.eye(3, dtype=np.float32)[each] for each in predictions]
+    result = compare(("a", "b"), open_task_type("image-classification", GREY), outputs, np.zeros(10, int), "xyz")
+    assert (result.both_right, result.only_a_right, result.only_b_right, result.both_wrong) == (2, 4, 1, 3)
+    assert (result.a.score.accuracy, result.b.score.accuracy, result.same_prediction) == (0.6, 0.3, 3)
+
+
+def test_the_tables_of_users_have_each_model_in_its_own_column():
+    before, after, alone = np.array([[0.1, 0.5, 0.9], [0.7, 0.6, 0.2], [0.3, 0.7, 0.2]])
+    results = UserResults("classes", 4, ("a", "b", "c"), np.array([1, 1, 8]), before, after, 5, 6, alone=alone)
+    summary = summary_of(results)
+
+    def numbers(table):
+        return " ".join(re.findall(r"[-+]?\d+(?:\.\d)?", printed(table)))
+
+    assert numbers(users_table(summary)).startswith("4 50.0 50.0 +0.0 40.0 78.0 29.0 -49.0 26.0 ")
+    assert numbers(lowest_users_table(summary)) == "4 8 90.0 20.0 -70.0 20.0"
+    assert numbers(lowest_users_table(summary, with_base=False)) == "4 8 20.0 20.0"
+    assert numbers(users_caption(summary)) == "3 2 1 5 6 1 1"
+
+
+@pytest.mark.parametrize(
+    ("classes", "counts"), [(13, [91, *range(13, 0, -1)]), (14, [105, *range(14, 8, -1), 2, *range(6, 0, -1)])]
+)
+def test_a_line_on_labels_has_their_total_and_both_ends_of_the_ranking(classes, counts):
+    labels = LabelsReport.model_construct(by_class={"c" * size: size for size in range(1, classes + 1)})
+    assert [*map(int, re.findall(r"\d+", labels_in_a_line(labels)))] == counts
+
+
+def test_a_long_time_is_told_in_hours_and_minutes():
+    assert [*map(duration, [599.9, 600, 3599, 7_500])] == ["599.9 s", "10 min", "1 h 0 min", "2 h 5 min"]

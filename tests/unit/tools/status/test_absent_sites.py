@@ -1,0 +1,76 @@
+"""Which sites a waiting run names, and how it says to go on."""
+
+import re
+
+import pytest
+
+from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteState
+from fedbus.tools.status.absent_sites import absent_users
+from tests.support.builders import config
+from tests.support.site_views import SITES, SiteRun, joined, scored
+
+
+class Directory:
+    """Lists the sites as connected, unless they have another state or None."""
+
+    def __init__(self, **states):
+        self.states = dict.fromkeys(SITES, "connected") | states
+
+    async def site_states(self):
+        return [SiteState(site=site, state=state) for site, state in self.states.items() if state]
+
+
+@pytest.mark.parametrize(
+    ("state", "problem", "told"),
+    [
+        ("connected", None, set()),
+        ("connected", "inexact", set()),
+        ("away", None, {"away", "site join", "site invite"}),
+        ("away", "inexact", {"away", "site join", "site invite"}),
+        ("revoked", "undecided", {"revoked", "site invite"}),
+        (None, None, {"revoked", "site invite"}),
+        ("connected", "undecided", {"site approve"}),
+        ("away", "declined", {"away", "site approve"}),
+        ("connected", "unprotected", {"--masked"}),
+        ("away", "unfit_data", {"what to correct"}),
+    ],
+)
+async def test_an_awaited_site_is_named_with_what_would_bring_it_back(state, problem, told):
+    run = SiteRun()
+    run.add(joined("lyon", problem=problem))
+    first, *_ = await absent_users(Directory(lyon=state), run.view) or [""]
+    signs = "away", "revoked", "site join", "site invite", "site approve", "--masked", "what to correct"
+    assert {sign for sign in signs if PROBLEMS.get(sign, sign) in first} == told
+
+
+async def test_a_site_that_owes_nothing_may_be_away():
+    run = SiteRun()
+    run.add(scored("lyon", 0))
+    assert await absent_users(Directory(lyon="away"), run.view) == []
+
+
+@pytest.mark.parametrize(
+    ("settings", "away", "way"),
+    [
+        ({}, ["lyon"], "--sites bern,oslo --start-round$"),
+        ({"quorum": 0.6}, ["lyon"], "45 s$"),
+        ({"quorum": 0.6}, ["bern", "lyon"], "--sites oslo --start-round$"),
+        ({}, SITES, None),
+        ({"share_min_count": 10}, ["lyon"], None),
+    ],
+)
+async def test_a_new_run_is_advised_only_if_the_others_cannot_go_on_in_this_one(settings, away, way):
+    lines = await absent_users(Directory(**dict.fromkeys(away, "away")), SiteRun(**settings).view)
+    assert len(lines) == len(away) + bool(way)
+    assert not way or re.search(way, lines[-1])
+
+
+async def test_the_advised_run_has_the_remaining_rounds_at_their_learning_rates():
+    run = SiteRun(training=config().training.model_copy(update={"learning_rate": 0.8, "learning_rate_decay": 0.5}))
+    for number in 1, 2:
+        run.open(number)
+        run.submit(number, *SITES)
+        run.publish(number)
+    run.open(3)
+    *_, way = await absent_users(Directory(lyon="away"), run.view)
+    assert way.endswith("--rounds 3 --learning-rate 0.2 --learning-rate-decay 0.5")
