@@ -162,3 +162,26 @@ def test_the_method_mentions_sites_left_out_only_if_there_are_any():
     for unable in ([], [tables[0][:0]]):
         method = " ".join(analysed(SiteEffectsAnalysis, entry_of(), tables + unable).method)
         assert ("left out" in method) == bool(unable)
+
+
+def test_each_site_keeps_its_name_and_rows_beside_one_that_sends_not_even_its_rows():
+    first, second, third = tables_of(3)
+    tables = [first[:100], second.assign(gaussian=1), third]
+    effect = analysed(SiteEffectsAnalysis, entry_of("gaussian"), tables).effects[0]
+    assert [(site.site, site.rows) for site in effect.sites] == [("site0", 100), ("site2", 150)]
+
+    analysis = SiteEffectsAnalysis(entry_of("gaussian"), StudyPlan.model_construct(sites=tuple("abc")))
+    state = SiteEffectsState(findings={"unused": [[]], "models_risks": False})
+    assert not analysis.part_of(frames_of(tables)[1]).sums(state, lambda support: None).any()
+
+
+def test_an_offset_counts_in_a_sites_own_fit_and_has_to_pass_its_guard():
+    tables = [table.assign(exposure=table.x**2 / 4) for table in tables_of(2)]
+    entry = entry_of("gaussian", offset=variable("exposure"))
+    own, _ = analysed(SiteEffectsAnalysis, entry, tables).effects[0].sites
+    assert near(own.estimate) == fitted_alone(tables[0].eval("gaussian = gaussian - exposure"), "gaussian")
+
+    guarded = []
+    part = SiteEffectsAnalysis(entry, StudyPlan.model_construct(sites=tuple("ab"))).part_of(frames_of(tables)[0])
+    part.sums(SiteEffectsState(findings={"unused": [[]], "models_risks": False}), guarded.append)
+    assert len(guarded) == 1

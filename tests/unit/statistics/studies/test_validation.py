@@ -17,6 +17,7 @@ from fedbus.statistics.studies.plan import (
     StudyPlan,
     ValidationEntry,
 )
+from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from tests.support.analyses import analysed, frames_of, variable
 
 X, STAGE = ColumnValue(name="x"), ColumnValue(name="stage")
@@ -199,3 +200,26 @@ def test_the_concordance_does_not_depend_on_the_unit_of_the_predictor_or_of_the_
     tiny = table.assign(x=table.x * 1e-20, cox=table.cox * 1e-20)
     first, second = (validated(rows, regression_of("cox"))[0]["concordance"] for rows in (table, tiny))
     assert second == pytest.approx(first)
+
+
+@pytest.mark.parametrize(("family", "events"), [("binomial", "binomial"), ("cox", "died"), ("gaussian", None)])
+def test_a_validation_counts_its_rows_and_events_and_tests_no_score(table, family, events):
+    table.loc[:6, "x"] = np.nan
+    result = analysed(
+        ValidationAnalysis, ValidationEntry(name="score", regression=regression_of(family)), at_sites(table)
+    )
+    assert (result.rows, result.incomplete, result.events) == (293, 7, events and table[events][7:].sum())
+    assert {score.estimate.p_value for score in result.scores} == {None}
+
+
+def test_a_site_sends_only_noise_for_the_scores_whose_predictions_its_guard_refuses(table):
+    def refuse(support):
+        raise AnalysisRefusedError("step")
+
+    analysis = ValidationAnalysis(
+        ValidationEntry(name="score", regression=regression_of()), StudyPlan.model_construct(sites="ab")
+    )
+    part, first = analysis.part_of(*frames_of([table])), analysis.state_type()
+    sent, again = (part.sums(first, refuse) for _ in range(2))
+    assert (sent != again).any()
+    assert [score.refusal for score in analysis.advanced(first, sent).scores] == ["", "", "", "step", "step"]

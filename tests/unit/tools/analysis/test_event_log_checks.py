@@ -27,9 +27,11 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.analysis.verify import check_sequence
+from fedbus.bus.schemas.values import Ref
+from fedbus.tools.analysis.verify import check_sequence, verify_recording
 from tests.support.builders import (
     ANY_REF,
     BASE,
@@ -84,7 +86,7 @@ def valid_run(**training: object) -> tuple[list[Stored], dict[str, bytes]]:
     closed = aggregation.state.decide(stream.now)
     assert closed is not None
     aggregation.fold(stream.add(closed))
-    aggregation.fold(stream.add(submitted("u2", objects=objects)))
+    aggregation.fold(stream.add(submitted("u2", np.full(4, 9, np.float32), objects=objects)))
     aggregation.fold(stream.add(aggregation.refusals()[0]))
     published = publish(aggregation, objects)
     aggregation.fold(stream.add(published))
@@ -197,6 +199,28 @@ def test_a_missing_task_spec_or_dataset_is_found(document: bytes) -> None:
     events, objects = valid_run()
     del objects[ref_of(document).sha256]
     assert codes(events, objects) == ["object"]
+
+
+@pytest.mark.parametrize("is_aggregated", [True, False])
+def test_each_lost_update_or_model_is_found_unless_the_update_does_not_count(is_aggregated: bool) -> None:
+    events, objects = valid_run()
+    payloads = [stored.event.data for stored in events]
+    _, second, late = (data.update for data in payloads if isinstance(data, UpdateSubmitted))
+    model = next(data.model for data in payloads if isinstance(data, ModelPublished))
+    if not is_aggregated:
+        events = without(without(without(events, ModelPublished), ModelEvaluated), RunFinished)
+
+    def found_without(ref: Ref) -> set[str]:
+        return {*codes(events, {digest: data for digest, data in objects.items() if digest != ref.sha256})}
+
+    assert [found_without(ref) for ref in (second, late)] == [{"object"}, set()]
+    assert found_without(model) == ({"object"} if is_aggregated else set())
+
+
+async def test_a_verification_counts_only_what_it_has_checked() -> None:
+    events, objects = valid_run()
+    found = await verify_recording(RecordingContent(RUN, "replay", events, objects))
+    assert (found.events, found.updates, found.examples, found.models) == (len(events), 2, 4, 1)
 
 
 @pytest.mark.parametrize(

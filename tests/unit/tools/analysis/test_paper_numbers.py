@@ -23,6 +23,7 @@ from fedbus.tools.analysis.paper.figures.panel import ACCENT, WIDE
 from fedbus.tools.analysis.paper.models import condition_text
 from fedbus.tools.analysis.paper.names import level_names
 from fedbus.tools.analysis.paper.terminal import study_summary
+from fedbus.tools.analysis.replay.study_numbers import have_same_numbers
 from fedbus.tools.analysis.text_tables import NONE
 from tests.support.analyses import variable
 
@@ -490,3 +491,21 @@ def test_numbers_and_tests_are_rounded_as_journals_print_them():
     assert estimate_text.significance_text(by_f) == "F(2, 57) = 12.35, p < 0.001"
     assert estimate_text.significance_text(chi_square("Wald", "arm", 1, 0.001)) == "χ²(2) = 1.00, p = 0.001"
     assert estimate_text.interval_text(Interval(-120.02, -120.04, 3)) == "−120 (−120 to 3)"
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_same"),
+    [
+        ({"aic": 46.28 * (1 + 1e-10), "notes": ("Other words.",), "method": ("Others.",)}, True),
+        ({"aic": 46.28 * (1 + 1e-8)}, False),
+        ({"rows": 901}, False),
+        ({"clusters": None}, False),
+        ({"levels": ()}, False),
+        ({"coefficients": (INTERCEPT, OF_ARM)}, False),
+        ({"coefficients": (INTERCEPT, OF_ARM, OF_AGE.model_copy(update={"crude": OF_AGE.estimate}))}, False),
+    ],
+)
+def test_a_replay_compares_each_number_of_a_study_but_not_its_last_digits_or_its_words(changes, is_same):
+    entry, result = MAIN
+    recorded, changed = study_of(FLOW, MAIN), study_of(FLOW, (entry, result.model_copy(update=changes)))
+    assert have_same_numbers(recorded, changed) == have_same_numbers(changed, recorded) == is_same

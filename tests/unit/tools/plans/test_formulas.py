@@ -8,6 +8,9 @@ NAMES_IN_R = {
     "1": "",
     "sex:age + arm + age": "armlow; armMedium; age; sexM:age",
     "arm*smokes": "armlow; armMedium; smokesY; armlow:smokesY; armMedium:smokesY",
+    "(sex + smokes)/age": "sexM; smokesY; sexF:smokesN:age; sexM:smokesN:age; sexF:smokesY:age; sexM:smokesY:age",
+    "(sex + age + died)^3": "sexM; age; died; sexM:age; sexM:died; age:died; sexM:age:died",
+    "cut(age,c(0,60.01,60.02),include.lowest=T)": "cut(age, c(0, 60.01, 60.02), include.lowest = T)(60.01,60.02]",
     "sex/age": "sexM; sexF:age; sexM:age",
     "(sex + age + died)^2 - age:sex": "sexM; age; died; sexM:died; age:died",
     "sex:age + smokes:age": "sexF:age; sexM:age; age:smokesY",
@@ -55,6 +58,18 @@ def test_coefficients_have_the_names_and_the_order_of_r(analyst, terms):
         ("factor(status, levels = 2:1, labels = c('dead', 'alive'))", "2 - status"),
         ("factor(sex, levels = c('M', 'F'))", "sex == 'F'"),
         ("site == 'oslo'", "age > 0"),
+        ("(60 < age) + 2 * (70 > age) + 4 * (50 >= age)", "(age > 60) * 1 + (age < 70) * 2 + (age <= 50) * 4"),
+        ("log(age, 3) + log10(days) + log1p(status)", "log(age) / log(3) + log10(days) + log(1 + status)"),
+        ("sqrt(age) + exp(status) + abs(60 - age)", "age**0.5 + exp(status) + abs(age - 60)"),
+        ("pmax(age, 60) - pmin(age, 50, days + 50)", "(age > 60) * (age - 60) + 10 + (age < 50) * (50 - age)"),
+        ("pmax(start, end) - (7 + start) + difftime(end, start)", "2 * days - 7"),
+        ("ifelse(died, end, start) - start", "died * days"),
+        ("start %in% as.Date(c('2019-06-02', '2020-01-01')) | age == '60'", "start == '2020-01-01' or age == 60"),
+        ("ifelse(arm != 'low', as.numeric(stage), +age)", "(arm != 'low') * stage + (arm == 'low') * age"),
+        ("cut(age, c(90, 0, 120/2), right = FALSE)", "age >= 60"),
+        ("age %in% c(seq(30, 50, 10), 62:(-2 + 62))", "age in [30, 40, 50, 60, 61, 62]"),
+        ("(age / 100) %in% seq(0.1, 0.7, 0.1)", "age in [30, 40, 50, 60, 70]"),
+        ("relevel(arm, ref = 'Medium')", "(arm == 'control') * 1 + (arm == 'low') * 2"),
     ],
 )
 def test_expression_has_the_values_that_its_words_say(analyst, written, in_pandas):
@@ -141,3 +156,36 @@ def test_strata_absorb_their_main_term_and_a_date_names_its_unit(analyst):
     terms = analyst.read(model("Surv(days, died) ~ start * sex + strata(sex)")).entries[0].regression.terms
     assert [column.name for column in design_columns(terms)] == ["start", "start:sexM"]
     assert terms[0].variables[0].label == "start in days"
+
+
+@pytest.mark.parametrize(
+    ("declared", "formula", "modelled", "is_noted"),
+    [
+        ("", "smokes ~ age", "smokes == 'Y'", False),
+        ("smokes.categories = ['Y', 'N']", "smokes ~ age", "smokes == 'N'", True),
+        ("died.categories = [1, 0]", "died ~ age", "died == 0", True),
+        ("", "sex ~ age", "sex == 'M'", False),
+        ("died.categories = [1, 0]", "Surv(days, died) ~ age", "died == 1", False),
+    ],
+)
+def test_the_second_category_is_modelled_but_an_event_is_always_yes(analyst, declared, formula, modelled, is_noted):
+    family = "cox" if "Surv" in formula else "binomial"
+    plan = analyst.read(f"[variables]\n{declared}\n" + model(formula, family=family))
+    regression = plan.entries[0].regression
+    np.testing.assert_array_equal(
+        analyst.values(plan, regression.event or regression.outcome), analyst.table.eval(modelled)
+    )
+    assert any("is modelled" in note for note in analyst.notes) == is_noted
+
+
+@pytest.mark.parametrize(
+    ("declared", "event", "advice"),
+    [
+        ("censored.value = 'died'", "censored", "censored == 0"),
+        ("died.categories = { 0 = 'yes', 1 = 'no' }", "died", 'died == "yes"'),
+        ("", "sex", 'sex == "M"'),
+        ("", "age", "age > 0"),
+    ],
+)
+def test_an_event_that_could_mean_its_opposite_has_to_be_named(analyst, declared, event, advice):
+    assert advice in analyst.mistakes(f"[variables]\n{declared}\n" + model(f"Surv(days, {event}) ~ arm"))

@@ -173,3 +173,23 @@ def test_declared_yes_no_has_the_same_levels_in_any_spelling(analyst):
     text = model("age ~ died + smokes", family="gaussian", where="smokes == 'Y' | died == 1")
     (entry,) = analyst.read(declared + text).entries
     assert {term.variables[0].levels for term in entry.regression.terms} == {("no", "yes")}
+
+
+def test_each_key_of_a_declaration_reaches_the_sites_and_a_range_limits_the_levels(analyst):
+    declared = """
+    age = { range = [18, 99.5], missing = [999, "n/a"], misfits = "missing", bounds = true, accept = ["codes"] }
+    start.range = [1970-01-11, 2021-01-01]
+    arm = { categories = ["low", "control"], missing = ["Medium", 9], spellings = "merge" }
+    stage.range = [-inf, 2]
+    """
+    plan = analyst.read(described("age", "end - start", "arm", "factor(stage)", declared=declared))
+    assert {column.name: column.model_dump(exclude_defaults=True, exclude={"name"}) for column in plan.columns} == {
+        "age": {"type": "number", "low": 18, "high": 99.5, "missing": (999, "n/a"), "misfits": "missing"}
+        | {"bounds": True, "accept": ("codes",)},
+        "end": {"type": "date"},
+        "start": {"type": "date", "low": 10, "high": 18_628},
+        "arm": {"type": "category", "categories": ("low", "control"), "missing": ("Medium", "9")}
+        | {"merges_spellings": True},
+        "stage": {"type": "number", "high": 2},
+    }
+    assert plan.entries[0].variables[-1].levels == ("1", "2")

@@ -1,8 +1,12 @@
 """Check which rows of a regression are small cells."""
 
+from dataclasses import replace
+
 import numpy as np
+import pandas as pd
 import pytest
 
+from fedbus.data.person_counts import Persons
 from fedbus.statistics.studies.expressions import Call
 from fedbus.statistics.studies.models.counts import RegressionCounts
 from fedbus.statistics.studies.models.likelihoods import Likelihood
@@ -95,3 +99,37 @@ def test_a_model_needs_twice_the_minimum_and_three_rows_for_each_coefficient(fam
 )
 def test_outcome_strata_and_offset_have_the_small_cells_of_their_family(family, change, options, subjects):
     assert list(small([TABLE.assign(**change)], "age", family=family, **options)) == subjects
+
+
+FEW = pd.DataFrame(
+    {
+        "arm": [0, 0, 1, 1, 2, 2, 2, 0],
+        "sex": [0, 1, 0, 1, 1, 1, np.nan, np.nan],
+        "ill": [1, 0, 0, 1, 1, 0, 1, 1],
+        "age": np.arange(8),
+        "exposure": [0, 0, 0, 0, 1, 1, 1, 1],
+        "adult": [0, 1, 1, 1, 1, 1, 1, 0],
+        "id": [7, 7, 7, 7, 8, 8, 9, 9],
+    }
+)
+
+
+def test_a_number_is_summed_within_each_level_each_cell_of_an_interaction_and_each_side_of_a_flag():
+    regression = entry_of("binomial", "age", "exposure", "arm:sex").regression
+    rows = RegressionRows(regression, [column("adult")], *frames_of([FEW]))
+    cells = ["".join(map(str, np.flatnonzero(mask))) for mask in rows.cells_of(column("age")).values()]
+    of_levels, of_interaction, of_flags = (
+        ["1", "23", "45", "2", "1345"],
+        ["", "1", "2", "3", "", "45"],
+        ["123", "45", "125", "34"],
+    )
+    assert cells == ["12345", *of_levels, *of_interaction, *of_flags]
+    assert [len(rows.cells_of(column(name))) for name in ("arm", "ill")] == [1, 1]
+    assert rows.incomplete == 1
+
+
+@pytest.mark.parametrize(("persons", "counts"), [(range(8), (3, 2)), ([0] * 6 + [1] * 2, (2, 1))])
+def test_a_minimum_counts_the_persons_or_the_clusters_whichever_are_fewer(persons, counts):
+    frame = replace(frames_of([FEW])[0], persons=Persons(np.array(persons), most_rows=6))
+    rows = RegressionRows(entry_of("binomial", "age", cluster="id").regression, (), frame)
+    assert (rows.persons_in(), rows.persons_in(np.arange(5))) == counts
