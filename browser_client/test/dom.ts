@@ -20,7 +20,7 @@ let drawPage = (): void => undefined;
 
 /** Call this once at the top of a test file. Files share this module, so it cannot register the hooks itself. */
 export function useDom(): void {
-  // This is no stub, because a request can outlive its test. Vitest restores Node's `fetch` when it removes the DOM.
+  // A request can outlive its test, so this stays. Vitest restores Node's `fetch` when it removes the DOM.
   globalThis.fetch = () => Promise.reject(new TypeError('offline'));
   beforeEach(() => {
     vi.stubGlobal('Path2D', blankCanvas);

@@ -1,5 +1,5 @@
 // @vitest-environment happy-dom
-/** What the buttons on the page of a run send, and who gets them. */
+/** Tests the buttons on a run's page: their requests, and the tokens that get them. */
 import { describe, expect, test } from 'vitest';
 import { all, click, enter, fire, one, textOf, texts, useDom, withText } from '../dom';
 import { Story, trained } from './story';

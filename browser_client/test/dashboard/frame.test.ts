@@ -207,6 +207,20 @@ describe('a comparison', () => {
     expect(has('.banner')).toBe(false);
   });
 
+  test('has the chosen measure of each class, and the budget of a protected run', async () => {
+    const masked = new Story('b').start({ protection: {} }).label().rounds(1);
+    await visit('#/compare/a/b', [trained(0, { best_by: 'f1' }, 'a').train(1).evaluate(1, [base!, second!]), masked]);
+    expect(table('#results tbody').filter((row) => row.startsWith('Privacy'))).toEqual([
+      'Privacy | no secure aggregation | secure aggregation (the operator can unmask)',
+    ]);
+    await enter(one('[aria-label=Metric]'), 'f1');
+    expect(table('#by-class tbody')).toEqual([
+      'cat | 75% +30 | 64% +19',
+      'dog | 86% +23 | 75% +12',
+      'fox | 55% −5 | 59% −1',
+    ]);
+  });
+
   test('adds and removes runs, and leaves out one that is missing', async () => {
     await visit('#/compare/gone/b', pair(), null);
     expect([texts('#missing')[0], texts('#results thead th')]).toEqual([

@@ -11,7 +11,7 @@ export const CLASSES = ['cat', 'dog', 'fox'];
 /** A confusion matrix, with a row for each true class. */
 export type Matrix = readonly (readonly number[])[];
 
-/** Those of the base model and of three rounds, on 100, 200 and 150 examples. Round 2 is the best. */
+/** The matrices of the base model and three rounds, on 100, 200 and 150 examples. Round 2 is the best. */
 // prettier-ignore
 export const MATRICES: readonly Matrix[] = [
   [[50, 30, 20], [40, 120, 40], [30, 30, 90]],

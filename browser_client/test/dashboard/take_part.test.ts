@@ -1,5 +1,5 @@
 // @vitest-environment happy-dom
-/** The page on which a tab trains, and what it says before that. */
+/** The page "Take part", with the terms of runs and the progress of a task. */
 import { describe, expect, test, vi } from 'vitest';
 import { OpenRunsConsent } from '../../src/dashboard/parts/consent';
 // The page imports this on demand, which would take longer than the tests wait.

@@ -4,6 +4,7 @@ import { vi } from 'vitest';
 import { App } from '../../src/dashboard/app';
 import type { Model } from '../../src/dashboard/model';
 import { parseRoute } from '../../src/dashboard/route';
+import * as sections from '../../src/dashboard/sections';
 import { GatewayApi } from '../../src/gateway/api';
 import type { RunFeed } from '../../src/gateway/feed';
 import { KINDS } from '../../src/schemas/generated/constants';
@@ -42,6 +43,8 @@ export async function visit(
     toFake: ['Date', 'performance', 'setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'],
   });
   vi.stubGlobal('requestAnimationFrame', queueMicrotask);
+  // Drawing a page section by section would take several times as long.
+  vi.spyOn(sections, 'useSections').mockImplementation((count) => count);
   vi.stubGlobal('cancelAnimationFrame', () => undefined);
   const posted: Visit['posted'] = [];
   const defaults: Record<string, unknown> = {
@@ -73,7 +76,7 @@ export async function visit(
   return { model, posted };
 }
 
-/** Let the page load what it needs, and draw all of its sections. Each object can lead to another. */
+/** Let the page load what it needs. Each object can lead to another. */
 export async function pause(): Promise<void> {
   for (let step = 0; step < 12; step++) {
     await settle();
