@@ -1,8 +1,8 @@
 /** Notices that the page's Content-Security-Policy blocks the package. Failed requests and workers do not say so. */
 
 /**
- * Call `onBlocked` with a sentence when the policy blocks WebAssembly, a worker, or a request to one of the `urls` or to a
- * path below it. `scope` is a window or a worker. What the policy denies to other scripts of the page is ignored.
+ * Call `onBlocked` with a sentence when the policy blocks WebAssembly, a worker, or a request to one of the `urls` or
+ * to a path below it. `scope` is a document or a worker. What the policy denies to the page's other scripts is ignored.
  */
 export function watchPolicy(
   scope: EventTarget,
@@ -22,8 +22,8 @@ export function watchPolicy(
       // Browsers may report only the origin.
       return blocked.startsWith(url) || url.startsWith(`${blocked}/`);
     };
-    // The package compiles WebAssembly only in workers, which have no document.
-    const isOurs = blocked === 'wasm-eval' ? !('document' in scope) : urls.some(isNeeded);
+    // The package compiles WebAssembly only in workers, whose scope is the global object.
+    const isOurs = blocked === 'wasm-eval' ? scope === self : urls.some(isNeeded);
     // A policy in report-only mode blocks nothing.
     if (disposition !== 'enforce' || !isOurs) return;
     if (!/^(worker|script|connect)-src/.test(effectiveDirective)) return;
