@@ -3,12 +3,19 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import type { About } from '../../src/package/api';
 import type { ChoiceDetail, FedbusClientElement, PredictionDetail } from '../../src/package/element';
-import '../../src/package/element';
 import * as ENGLISH from '../../src/package/words/english';
 import type { FitRequest } from '../../src/package/worker/fit_schedule';
 import { CLASSES, GATEWAY, idOf, pass, signed, site, TOKEN, useWebsite } from './website';
 
 useWebsite();
+
+// Test files share their window, and a definition cannot be undone. Another name leaves the dashboard's element inert.
+const TAG = 'tested-client';
+const define = vi.spyOn(customElements, 'define').mockReturnValue();
+await import('../../src/package/element');
+const [, definition] = define.mock.lastCall!;
+define.mockRestore();
+customElements.define(TAG, definition);
 
 let element: FedbusClientElement;
 let predictions: PredictionDetail[];
@@ -34,7 +41,7 @@ beforeEach(() => {
 afterEach(() => void Reflect.deleteProperty(HTMLElement.prototype, 'part'));
 
 async function embed(attributes: Record<string, string> = {}): Promise<void> {
-  element = document.createElement('fedbus-client');
+  element = document.createElement(TAG) as FedbusClientElement;
   for (const [name, value] of Object.entries({ gateway: GATEWAY, token: TOKEN, ...attributes })) {
     element.setAttribute(name, value);
   }
