@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import signal
 import time
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +16,7 @@ from fedbus.bus.process.tasks import EXIT_TIMEOUT_S
 from fedbus.tools.system import AGENTS
 from tests.commands.conftest import Running, Shell
 from tests.conftest import wait_for
+from tests.support.folders import names_in
 
 BUSY_S = 4.0
 """An agent ends itself ``EXIT_TIMEOUT_S`` after the signal, whatever it waits for; the rest is for a busy machine."""
@@ -89,6 +92,37 @@ async def test_a_demo_that_is_interrupted_says_what_is_left_of_it(shell: Shell) 
     assert "logs are in shown/logs" in last
     assert "Type the same command to continue" in last
     assert (shell.folder / "shown" / "logs" / "gateway.log").is_file()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("step", [2, 6, 12, -4, -1])
+async def test_a_demo_that_is_killed_while_it_writes_can_be_repeated(shell: Shell, step: int) -> None:
+    words = ("demo", "--clients", "native:1", "--users", "3", "--rounds", "1", "--out")
+
+    async def disturbed(how: str, number: int, out: Path) -> Running:
+        out.parent.mkdir()
+        return await shell.start_module("tests.support.disturbed", how, str(number), str(out), *words, str(out))
+
+    whole, out = shell.folder / "whole" / "out", shell.folder / "killed" / "out"
+    watched = await disturbed("watch", 0, whole)
+    assert await watched.ended(within_s=120) == 0, watched.said
+    steps = len(json.loads(watched.said.splitlines()[-1]))
+    killed = await disturbed("SIGKILL", step % steps, out)
+    assert await killed.ended(within_s=120) == -signal.SIGKILL, killed.said
+    await shell.run(*words, str(out))
+    assert names_in(out) == names_in(whole)
+
+
+@pytest.mark.full
+async def test_an_export_that_is_killed_while_mlflow_creates_its_tables_can_be_repeated(shell: Shell) -> None:
+    await shell.run("simulate", "--users", "2", "--rounds", "1", "--workers", "1", "-o", "run")
+    words = ("export", "run", "--to", "mlflow", "-o", "tracked")
+    killed = await shell.start(*words)
+    await wait_for(lambda: any(shell.folder.glob("tracked/**/mlflow.db-journal")), within_s=90)
+    killed.process.kill()
+    await killed.ended()
+    assert "1 round exported" in await shell.run(*words)
+    assert names_in(shell.folder / "tracked") == ["mlflow.db"]
 
 
 async def test_all_at_once_with_the_broker_among_them_are_gone_in_time_and_log_no_error(shell: Shell) -> None:

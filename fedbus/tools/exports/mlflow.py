@@ -13,8 +13,10 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
+from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.logs import without_login
+from fedbus.bus.process.temporary_folders import work_folder
 from fedbus.bus.process.usage_reports import command_without_reports
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.exports.tracked_settings import settings
@@ -47,7 +49,8 @@ class Export:
         self._requests = import_package("requests.exceptions", EXTRA)
         # MLflow needs this for a database. Importing it here gives an error that names the extra to install.
         import_package("sqlalchemy", EXTRA)
-        self._uri = os.environ.get("MLFLOW_TRACKING_URI") or f"sqlite:///{self._folder / 'mlflow.db'}"
+        self._database = self._folder / "mlflow.db"
+        self._uri = os.environ.get("MLFLOW_TRACKING_URI") or _uri_of(self._database)
         self._shown = without_login(self._uri)
         is_server = self._shown.startswith("http")
         viewer = f"mlflow ui --backend-store-uri {shlex.quote(self._shown)}"
@@ -63,6 +66,8 @@ class Export:
         self._folder.mkdir(parents=True, exist_ok=True)
         connect_directly(self._uri)
         with _opening, self._errors():
+            if self._uri == _uri_of(self._database) and not self._database.exists():
+                self._create_database()
             self._api = self._client(tracking_uri=self._uri)
             tracked = self._open(self._experiment(), view)
             self._id = tracked.info.run_id
@@ -96,6 +101,15 @@ class Export:
         if view.finished is not None:
             with self._errors():
                 self._api.set_terminated(self._id, STATES[view.finished.status], _milliseconds(view.last_at))
+
+    def _create_database(self) -> None:
+        """Let the database appear with all its tables. MLflow cannot complete one whose creation was interrupted."""
+        with work_folder(self._folder) as work:
+            empty = work / self._database.name
+            self._client(tracking_uri=_uri_of(empty)).get_experiment_by_name(EXPERIMENT)
+            # Another export may have been faster.
+            if not self._database.exists():
+                write_atomically(self._database, empty.read_bytes())
 
     def _experiment(self) -> str:
         """Return the id of the experiment, and create it if it is missing."""
@@ -139,6 +153,10 @@ class Export:
         unreachable = (self._requests.ConnectionError, self._requests.Timeout, self._requests.RetryError)
         hint = "check that MLFLOW_TRACKING_URI is a server (http://…) or a database (sqlite:///…)"
         return errors_of(f"MLflow at {self._shown}", hint, unreachable)
+
+
+def _uri_of(database: Path) -> str:
+    return f"sqlite:///{database}"
 
 
 def _milliseconds(time: datetime | None) -> int:

@@ -17,6 +17,8 @@ from fedbus.tools.views.run import RunView
 
 EXTRA = "fedbus[tensorboard]"
 CONFIG_TAG = "config"
+_SUFFIX = ".fedbus"
+"""Marks the file of an export that was stopped before it had written the config."""
 
 
 class Export:
@@ -40,7 +42,7 @@ class Export:
                 raise OutputTakenError(f"TensorBoard would mix this run with {file}, which no export of it wrote")
         for file in earlier:
             file.unlink()
-        self._writer = self._writers.EventFileWriter(str(self._folder))
+        self._writer = self._writers.EventFileWriter(str(self._folder), filename_suffix=_SUFFIX)
         rows = [f"| {name} | {value} |" for name, value in settings(view).items()]
         text = "\n".join(["| setting | value |", "| --- | --- |", *rows])
         self._add(self._texts.text_pb(CONFIG_TAG, text), 0, view.started_at)
@@ -59,7 +61,7 @@ class Export:
         self._writer.close()
 
     def _is_of_run(self, file: Path, view: RunView) -> bool:
-        """Return whether the file begins with a config that has the run's start time, as exports of this run do."""
+        """Return whether an export wrote the file, with a config that has the run's start time or with none yet."""
         assert view.started_at is not None
         if not file.is_file():
             return False
@@ -69,6 +71,8 @@ class Export:
             first = list(islice(self._loaders.LegacyEventFileLoader(str(file)).Load(), 2))
         except damaged:
             return False
+        if len(first) < 2:
+            return file.name.endswith(_SUFFIX)
         start = view.started_at.timestamp()
         at_start = [event for event in first if event.wall_time == start]
         tags = [value.tag for event in at_start for value in event.summary.value]

@@ -63,6 +63,20 @@ def test_tensorboard_mixes_no_other_event_file_into_a_run(
     assert content(tmp_path) == before
 
 
+@foreign
+@pytest.mark.parametrize("kept_bytes", [0, 30, 200, -1])
+def test_tensorboard_replaces_the_file_of_an_interrupted_export(
+    kept_bytes: int, recorded_run: RecordingContent, tmp_path: Path
+) -> None:
+    pytest.importorskip("tensorboard")
+    export("tensorboard", view_of(recorded_run, "shop"), tmp_path)
+    (file,) = (tmp_path / "shop").iterdir()
+    whole = file.read_bytes()
+    file.write_bytes(whole[:kept_bytes])
+    export("tensorboard", view_of(recorded_run, "shop"), tmp_path)
+    assert [len(written) for written in content(tmp_path).values()] == [len(whole)]
+
+
 @pytest.mark.large
 @foreign
 def test_wandb_keeps_folders_of_other_runs_and_of_the_user(
