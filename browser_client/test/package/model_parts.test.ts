@@ -7,8 +7,10 @@ import { type FitRequest, scheduleFit } from '../../src/package/worker/fit_sched
 import type { Loaded } from '../../src/package/worker/load';
 import type { Call } from '../../src/package/worker/messages';
 import { checkOptionNames } from '../../src/package/worker/options';
+import { hinting, InputError, problemOf } from '../../src/package/worker/problems';
 import { Scores } from '../../src/package/worker/scores';
 import { WeightFiles } from '../../src/package/worker/weights';
+import { CheckError } from '../../src/schemas/checks';
 import { parseManifest } from '../../src/training/manifest';
 import { writeWeights } from '../../src/training/safetensors';
 
@@ -131,3 +133,22 @@ test.each(['model.q.weight', 'q.weight', 'base_model.model.q.weight', 'query.wei
     expect([...files.read(writeWeights([{ ...tensor, name }], Float32Array.of(1, 2)))]).toEqual([1, 2]);
   },
 );
+
+test.each([
+  [new InputError('labels', 'wrong'), 'labels'],
+  [new CheckError('wrong'), 'model_invalid'],
+  [new RangeError('no memory'), 'model_too_large'],
+  [new DOMException('with a numeric code', 'AbortError'), 'training'],
+  [1234, 'training'],
+])('the page gets %s with the code %s, and a hint', (error, code) => {
+  expect(problemOf(error)).toMatchObject({ code, hint: expect.any(String) as string });
+});
+
+test.each([
+  [new InputError('labels', ''), 'of the caller'],
+  [new InputError('object_missing', ''), 'of the caller'],
+  [new InputError('labels', '', 'its own'), 'its own'],
+  [new InputError('object_corrupt', ''), undefined],
+])('a caller replaces only the default hints that assume a folder or own classes (%#)', (error, hint) => {
+  expect(() => hinting('of the caller')(error)).toThrow(expect.objectContaining({ code: error.code, hint }));
+});

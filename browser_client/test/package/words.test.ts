@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import type { ConsentFacts } from '../../src/package/api';
+import type { ConsentFacts, VisitorStatus } from '../../src/package/api';
 import { doubtAbout } from '../../src/package/element/verdict';
 import { CONSENT_WORDS, consentOf } from '../../src/package/words/consent';
 import * as ENGLISH from '../../src/package/words/english';
+import { statusText } from '../../src/package/words/status';
 import { Wording } from '../../src/package/words/wording';
 
 const MASKS = { helpers: ['north'], visitors: 10, rounds: 3, epsilon: null };
@@ -27,6 +28,41 @@ test.each<[string, boolean, ConsentFacts['masks'], string, string]>([
   expect(summary).toContain(risk);
   expect(folded).toContain(detail);
   expect(summary + folded).not.toMatch(/[{}∞]/);
+});
+
+test.each<[boolean, ConsentFacts['masks'], string]>([
+  [false, null, 'consentPlain sendsChange sendsCounts riskChange riskOthers'],
+  [true, null, 'consentSums sendsSums sendsCounts riskSums riskOthers'],
+  [true, MASKS, 'consentMasked sendsSums sendsEncrypted riskHelpers riskAlone riskTiming'],
+  [false, MASKS, 'consentPlain sendsChange sendsEncrypted riskHelpers riskAlone riskTiming roundLimit'],
+  [false, { ...MASKS, epsilon: 4 }, 'consentNoise sendsChange sendsEncrypted riskHelpers noise riskTiming roundLimit'],
+  [false, { ...MASKS, helpers: [] }, 'consentPlain sendsChange sendsEncrypted riskKeys riskTiming roundLimit'],
+])('the consent with class sums (%s) and the masks %j has no other sentences than %s', (hasClassSums, masks, keys) => {
+  const byKey = new Wording(CONSENT_WORDS, Object.fromEntries(Object.keys(CONSENT_WORDS).map((key) => [key, key])));
+  const { summary, sends, unprotected } = consentOf({ examples: 'texts', server: '', hasClassSums, masks }, '', byKey);
+  expect([summary, ...sends.slice(0, 2), ...unprotected].join(' ')).toBe(keys);
+  expect(sends.slice(2)).toEqual(['sendsName', 'sendsDevice']);
+});
+
+const NOON = new Date(2026, 0, 1, 12).getTime();
+
+test.each<[Partial<VisitorStatus>, string]>([
+  [{ model: 'waiting', dropped: 1, end: 'spent' }, 'arrived(2) modelWaiting(3) dropped(1) spent'],
+  [{ answers: null }, ''],
+  [{ model: 'waiting', dueAt: NOON + 1 }, 'arrived(2) modelDueIf(3 12:01)'],
+  [{ model: 'coming', dueAt: NOON, missing: 0 }, 'arrived(2) modelDue(0 12:00)'],
+])('the status with %j is "%s"', (changes, expected) => {
+  const status = {
+    answers: 'arrived',
+    arrived: 2,
+    dropped: 0,
+    model: null,
+    missing: 3,
+    dueAt: null,
+    end: null,
+  } as const;
+  const text = (key: string, values?: object): string => (values ? `${key}(${Object.values(values).join(' ')})` : key);
+  expect(statusText({ ...status, ...changes }, { text, language: 'de' })).toBe(expected);
 });
 
 test('plurals and numbers follow the language', () => {
