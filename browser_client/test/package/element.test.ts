@@ -203,6 +203,18 @@ describe('a run with visitors', () => {
     expect(kept()).toEqual(['ccc', 'spam']);
   });
 
+  test('says that answers have arrived only while no newer one is open', async () => {
+    await embed();
+    await share('a');
+    await site.serveTask();
+    expect(visible('.status.done')).toHaveLength(1);
+    await ask('bb');
+    expect(visible('.status')).toEqual([]);
+    site.held = ['convertEach'];
+    await click('Right');
+    expect(texts('.status')).toEqual([ENGLISH.STATUS.sending]);
+  });
+
   test('offers no sharing after the run’s end', async () => {
     site.finish();
     await embed();
