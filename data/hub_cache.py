@@ -30,7 +30,9 @@ def drop_damaged(model: str) -> None:
 def _downloads_of(model: str) -> list[Path]:
     found = (try_to_load_from_cache(model, name) for name in ("config.json", "model.safetensors", "tokenizer.json"))
     snapshot = next((Path(path).parent for path in found if isinstance(path, str)), None)
-    return [file for file in snapshot.iterdir() if file.is_file()] if snapshot else []
+    if snapshot is None:
+        return []
+    return [file for file in snapshot.iterdir() if file.is_file()]
 
 
 def _is_whole(file: Path) -> bool:

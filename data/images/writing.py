@@ -143,7 +143,8 @@ def _no_images_error(files: int, skipped: Sequence[SkippedEntry]) -> Preparation
 def _read_earlier(directory: Path) -> dict[str, DatasetManifest]:
     """Return the manifests of an interrupted and of a complete dataset in the folder, by file name, if they exist."""
     paths = (directory / JOURNAL_NAME, directory / MANIFEST_NAME)
-    return {path.name: read_manifest(path) for path in paths if path.exists() and path.stat().st_size}
+    written = (path for path in paths if path.exists() and path.stat().st_size)
+    return {path.name: read_manifest(path) for path in written}
 
 
 def _check_replaceable(

@@ -207,7 +207,9 @@ def with_month_first(text: str) -> str:
 def _parts_of(text: str) -> re.Match[str] | None:
     """Match a date of three parts. Its last part can have a single digit only if that is the day."""
     match = _DATE.fullmatch(text)
-    return match if match and (len(match["third"]) > 1 or has_short_day_last(text)) else None
+    if match and len(match["third"]) == 1 and not has_short_day_last(text):
+        return None
+    return match
 
 
 def _day_and_month(cell: Any) -> tuple[int, int] | None:

@@ -229,7 +229,8 @@ def _numbered_rows(path: Path, text: str, dialect: Dialect) -> Iterator[tuple[in
             if not joined:
                 continue
             # A quote that is not closed would swallow the following rows, with their edits.
-            if "\n" in joined and any("\n" in cell and ROW_ID.search(cell) for cell in cells):
+            of_several_lines = (cell for cell in cells if "\n" in cell)
+            if "\n" in joined and any(map(ROW_ID.search, of_several_lines)):
                 hint = 'delete the quote ("), or add one at the end of the cell'
                 raise LabelListError(f"{path}, row {number}: a quote is not closed", hint=hint)
             yield number, cells

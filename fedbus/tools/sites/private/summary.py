@@ -82,7 +82,8 @@ def private_summary(setup: SiteSetup, budget: RowBudget) -> bytes:
         # Reuse a draft for the same columns, a paid one first. Another ``--epsilon`` or other ids outdate the rest.
         same_layout = [draft for draft in drafts if draft.layout == layout]
         paid = [draft for draft in same_layout if draft.key in budget.ledger.accounts]
-        current = [draft for draft in same_layout if draft.cost == cost and draft.withheld == {*withheld}]
+        same_cost = [draft for draft in same_layout if draft.cost == cost]
+        current = [draft for draft in same_cost if draft.withheld == {*withheld}]
         if reusable := paid or current:
             return reusable[0].content
         number = len(drafts) + 1
