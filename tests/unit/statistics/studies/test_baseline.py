@@ -298,3 +298,9 @@ def test_a_small_count_has_no_percentage_even_if_that_rounds_to_nothing():
 )
 def test_small_groups_have_a_total_only_if_they_are_enough_and_their_sizes_do_not_follow(small, total):
     assert BaselineCells(np.array([40, *small]), 10).of_sizes()[-1].rows == total
+
+
+def test_the_overall_mean_includes_the_small_groups():
+    groups = [USUAL, moments_of(*range(100, 107)), moments_of(*range(200, 206))]
+    means, _ = BaselineCells(np.array([40, 7, 6]), 10).of_number(groups, unusual=np.array([39, 6, 5]))
+    assert [cell.mean for cell in means] == [19.5, None, None, pytest.approx((40 * 19.5 + 7 * 103 + 6 * 202.5) / 53)]

@@ -97,3 +97,10 @@ def test_other_codes_cost_a_column_unless_the_analyst_accepts_them_or_a_site_is_
         "lyon": site(codes=(1, 2)).model_copy(update={"stops_for_doubts": is_current}),
     }
     assert [*misread_columns(plan, answers)] == misread
+
+
+@pytest.mark.parametrize(("usual", "doubt"), [((0, None, 0), ""), ((None, None, 0), "opposite")])
+def test_a_usual_code_excuses_a_site_only_if_half_of_the_others_share_it(usual, doubt):
+    assert (
+        doubt_among([site(sign, spread="uneven", usual=code) for sign, code in zip("++-", usual, strict=True)]) == doubt
+    )

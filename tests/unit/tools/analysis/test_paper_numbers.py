@@ -282,6 +282,44 @@ def test_an_effect_holds_at_the_references_of_only_the_terms_that_contain_it():
     ]
 
 
+def test_an_interaction_marks_its_main_effect_and_a_factor_without_one_has_its_counts_apart():
+    sex = variable("sex", "f", "m")
+    both = OF_ARM.model_copy(update={"term": "sex:age", "label": "Sex × Age", "level": "m", "reference": "f"})
+    counts = [
+        LevelCount(variable="sex", level=level, rows=ShownCount(value=rows)) for level, rows in [("f", 30), ("m", 50)]
+    ]
+    both = both.model_copy(update={"usual_step": 2, "crude": None})
+    (table,) = blocks_of(model("main", OF_AGE, both, formula=regression([AGE], [sex, AGE]), events=None, levels=counts))
+    assert [*map(lines_of, table.grids[:2])] == [
+        [
+            "Term | Rows | Crude odds ratio (95% CI) | p | Adjusted odds ratio (95% CI) | p",
+            "Age†, per 10 |  | 1.40 (1.10 to 1.90) | 0.040 | 1.20 (0.90 to 1.70) | 0.300",
+            "Sex × Age (reference: f)",
+            f"m, per 2 |  | {NONE} |  | 4.00 (2.25 to 9.00) | 0.002",
+        ],
+        ["Factor in an interaction | Rows", "sex", "f | 30", "m | 50"],
+    ]
+    assert not re.search("Intercept|several", table.notes)
+
+
+@pytest.mark.parametrize(
+    ("options", "outcome"),
+    [
+        ({"outcome": variable("status", "alive", "dead")}, "status = dead"),
+        ({"outcome": AGE, "family": "gaussian"}, "age"),
+        ({"outcome": variable("days"), "event": DIED, "family": "cox"}, "died"),
+    ],
+)
+def test_a_title_names_what_the_model_predicts(options, outcome):
+    (table,) = blocks_of(model("main", OF_ARM, formula=regression([ARM], **options)))
+    assert table.title.startswith(f"Table 1. {outcome}: ")
+    assert ("Partial" in table.notes) == ("event" in options)
+
+
+def test_a_refused_analysis_of_any_kind_has_no_block():
+    assert blocks_of(*((entry, REFUSED[1]) for entry in STUDY.plan.entries)) == []
+
+
 def test_a_figure_across_models_has_only_the_same_contrast_of_an_exposure_on_the_same_outcome():
     of_older = OF_ARM.model_copy(update={"estimate": ratio(5, 2, 9)})
     older = model("older", of_older, OF_AGE, where=[variable("over 70")], rows=300, events=40)

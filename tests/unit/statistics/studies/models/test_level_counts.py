@@ -3,7 +3,8 @@
 import pytest
 
 from fedbus.statistics.studies.models.level_counts import with_level_counts
-from fedbus.statistics.studies.plan import BaselineEntry
+from fedbus.statistics.studies.plan import BaselineEntry, PlanTerm
+from fedbus.statistics.studies.results import RefusedResult
 from fedbus.statistics.studies.results.descriptions import BaselineCell, BaselineLine, BaselineResult
 from fedbus.statistics.studies.results.models import ModelResult
 from tests.support.analyses import variable
@@ -22,8 +23,9 @@ def model(sums, entry=LOGISTIC, rows=180):
 
 
 def baseline(*lines, by=None, where=()):
-    """Each line is its kind, its variable, its level, and an x for each hidden cell or a dot."""
+    """Each line is its kind, its variable, its level, and its cells: shown (.), hidden (x), without a mean (m) or 0."""
     cells = {"x": BaselineCell(rows=None), ".": BaselineCell(rows=30, mean=1), "0": BaselineCell(rows=0)}
+    cells["m"] = BaselineCell(rows=30)
     lines = [
         BaselineLine(kind=kind, variable=name, level=level, cells=[cells[mark] for mark in marks])
         for kind, name, level, marks in lines
@@ -66,6 +68,7 @@ def test_each_factor_has_its_own_counts():
 
 
 HIDDEN_ARMS = ("level", "arm", "a", "x"), ("level", "arm", "b", "x")
+RELEVELED = variable("arm", "c", "b", "a").model_copy(update={"text": "relevel(arm)"})
 FEW_EVENTS = [50, 60, 70, 5, 25, 30]
 
 
@@ -81,6 +84,12 @@ FEW_EVENTS = [50, 60, 70, 5, 25, 30]
         (baseline(("number", "ill", "", "xx0."), by=column("arm")), "50/? 60/? 70/30"),
         (baseline(("rows", "", "", "xx.."), by=column("arm")), "?/20 ?/25 70/30"),
         (baseline(("missing", "ill", "", "xx.."), by=column("arm")), ALL_SHOWN),
+        (baseline(("level", "arm", "a", "..."), ("level", "arm", "c", "..."), by=ILL), ALL_SHOWN),
+        (baseline(("number", "ill", "", "mm.."), by=column("arm")), "50/? 60/? 70/30"),
+        ((baseline()[0], RefusedResult(reasons=()), None), ALL_SHOWN),
+        ((LOGISTIC, RefusedResult(reasons=()), FEW_EVENTS), ALL_SHOWN),
+        (model(FEW_EVENTS, entry_of("cox", "arm")), "50/? 60/? 70/30"),
+        (model([70, 60, 50, 30, 25, 5], entry_of("binomial", PlanTerm(variables=[RELEVELED]))), "50/? 60/? 70/30"),
         (model(FEW_EVENTS), "50/? 60/? 70/30"),
         (model(FEW_EVENTS, rows=179), ALL_SHOWN),
         (model(FEW_EVENTS, entry_of("poisson", "arm")), ALL_SHOWN),
