@@ -1,6 +1,7 @@
 """The table that describes the rows of a fit."""
 
 import numpy as np
+import pytest
 
 from fedbus.statistics.fits.description import Description, Totals, VariableSums
 from fedbus.statistics.fits.formula import MISSING, Formula, Variable
@@ -25,3 +26,16 @@ def test_the_lines_of_each_column_add_up_to_the_rows_that_were_used():
         ("ward", "north", 2, None, None),
         ("ward", "south", 4, None, None),
     ]
+
+
+@pytest.mark.parametrize(
+    ("numbers", "level", "rows"),
+    [([0, 1, 1, 1, 0], "1", 3), ([1, 2, 2, 2, 1], "", 5), ([0, 1, 1, 0.5, 0], "", 5), ([0, 0, 1e-7, 0, 0.001], "", 5)],
+)
+def test_only_zeros_and_ones_are_counted_instead_of_averaged(numbers, level, rows):
+    dose = Variable(name="dose", centre=2, spread=0.25)
+    values = dose.standardised(np.array(numbers))
+    tally = VariableSums(dose, 0, 0, filled=5, total=values.sum(), squares=values @ values, counts=np.zeros(0))
+    (line,) = Description(Formula(inputs=(dose,), label=dose), Totals(rows=5), (tally, tally)).for_report().lines[:1]
+    assert (line.level, line.rows) == (level, rows)
+    assert (tally.mean, tally.deviation) == pytest.approx((np.mean(numbers), np.std(numbers, ddof=1)))

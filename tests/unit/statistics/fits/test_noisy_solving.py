@@ -127,6 +127,15 @@ def test_the_sums_of_a_classifier_give_its_accuracy_and_its_auc_with_the_noise_o
     assert (scores.examples, scores.means) == (200, pytest.approx(expected))
 
 
+def test_the_auc_of_three_classes_is_the_mean_of_those_that_the_noise_does_not_hide():
+    formula = Formula(inputs=(Variable(name="x"),), label=Variable(name="stage", levels=("I", "II", "III")))
+    # Each pair is [wrong, right]: the predictions, and then the order of each class against the others.
+    sums = np.array([30 * 0.35, 70 * 0.35, 6, 8, 1, 5, 3, 12])
+    scores = scores_in(sums, 1, None, formula)
+    noise = np.hypot(10 / 14**2, np.hypot(3, 12) / 15**2) / 2
+    assert scores.means == pytest.approx({"accuracy": 0.7, "auc": (8 / 14 + 12 / 15) / 2, "noise_of_auc": noise})
+
+
 @pytest.mark.parametrize(("cases", "noise", "is_sent"), [(100, 7, True), (100, 8, False), (7, 1, True), (6, 1, False)])
 def test_no_score_is_sent_that_would_be_mostly_noise(cases, noise, is_sent):
     assert bool(scored(ILL, np.arange(200) < cases, noise, centre=0, reach=1)[1]) == is_sent

@@ -49,6 +49,7 @@ def merged(rows, column, **options):
     [
         (patients((10, 10, 10, 0, 0)), {}, None),
         (patients((10, 10, 9, 0, 0)), {}, "ward"),
+        (patients((10, 10, 0, 0, 0)), {}, "ward"),
         (patients((7, 6, 6, 0, 0)), {}, "the 20 "),
         (patients(costs=np.arange(100) < 9), {"guards_label": True}, "cost"),
         (patients(costs=np.arange(100) < 9), {}, None),
@@ -85,11 +86,25 @@ def test_rare_levels_join_other_if_that_is_enough_and_otherwise_the_smallest_fre
     assert len(levels) == len({*levels} & {*shown}) == len(shown) - 1
 
 
-def test_a_level_with_many_rows_of_few_persons_is_rare():
+@pytest.mark.parametrize(
+    ("in_east", "shown"), [(9, {"north": 100, "south": 100}), (10, {"north": 100, "south": 80, "east": 20})]
+)
+def test_a_level_with_many_rows_of_few_persons_is_rare(in_east, shown):
     rows = patients((100, 80, 20, 0, 0))
-    persons = Persons(np.append(np.arange(180) // 2, 90 + np.arange(20) // 5), most_rows=5)
+    persons = Persons(np.append(np.arange(180) // 2, 90 + np.arange(20) % in_east), most_rows=3)
     lines, _ = merged(Rows(FORMULA, rows.columns, persons), "ward", counts_persons=True)
-    assert {line.level: line.rows for line in lines} == {"north": 100, "south": 100}
+    assert {line.level: line.rows for line in lines} == shown
+
+
+@pytest.mark.parametrize("column", ["age", "ward"])
+@pytest.mark.parametrize(("missing", "is_shown"), [(19, False), (20, True)])
+def test_missing_values_need_as_many_rows_as_the_fewest_persons_have_on_average(column, missing, is_shown):
+    ages = np.where(np.arange(200) < missing, NA, 30 + np.arange(200) % 40)
+    rows = patients((100, 100 - missing, 0, 0, missing), ages)
+    lines, _ = merged(
+        Rows(FORMULA, rows.columns, Persons(np.arange(200) // 2, most_rows=2)), column, counts_persons=True
+    )
+    assert (MISSING in {line.level for line in lines}, sum(line.rows for line in lines)) == (is_shown, 200)
 
 
 @pytest.mark.parametrize(
@@ -102,11 +117,12 @@ def test_neither_few_missing_nor_few_filled_numbers_are_counted(missing, shown):
     assert {line.level: line.rows for line in lines} == shown
     if missing < 90:
         assert lines[0].mean == pytest.approx(np.nanmean(ages))
+        assert lines[0].deviation == pytest.approx(np.nanstd(ages, ddof=1), rel=1e-3)
 
 
-@pytest.mark.parametrize(("others", "mean", "knots"), [(9, 50, []), (10, 53, ["50", "80"])])
+@pytest.mark.parametrize(("others", "mean", "knots"), [(9, 60, []), (10, 62, ["60", "80"])])
 def test_a_few_unusual_numbers_show_neither_in_the_mean_nor_as_a_knot(others, mean, knots):
-    (line,), levels = merged(patients(ages=np.where(np.arange(100) < others, 80, 50)), "age")
+    (line,), levels = merged(patients(ages=np.where(np.arange(100) < others, 80, 60)), "age")
     assert (line.mean, levels) == (pytest.approx(mean), knots)
     assert bool(line.deviation) == bool(knots)
 

@@ -183,6 +183,16 @@ def test_a_linear_fit_names_the_column_that_stops_it(family, column_c, message):
         solve("linear", parts)
 
 
+def test_a_linear_fit_needs_each_class_and_more_rows_than_coefficients():
+    rows = rows_of(0)
+    staged = Formula(inputs=rows.formula.inputs, label=Variable(name="stage", levels=("I", "II", "III")))
+    with pytest.raises(FitFailedError, match=r"class 'III'.*schema"):
+        solve("linear", [Rows(staged, rows.columns)])
+    with pytest.raises(FitFailedError, match=r"4 rows.* 4 coefficients"):
+        solve("linear", [rows_of(0, "quantity", count=4)])
+    assert solve("linear", [rows_of(0, "quantity", count=5)])[1].description.rows == 5
+
+
 def test_limits_are_refused_with_their_numbers():
     wide = Formula(inputs=tuple(Variable(name=f"x{index}") for index in range(1000)), label=ILL)
     with pytest.raises(FitFailedError, match=r"1,001 coefficients.* 1,000"):
