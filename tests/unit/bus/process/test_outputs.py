@@ -182,3 +182,50 @@ def test_a_pipe_is_written_to_directly(tmp_path: Path) -> None:
         reader.join()
     assert read == [b"content"] * 2
     assert link.is_symlink()
+
+
+def test_an_update_keeps_who_owns_a_file_and_an_edit_gives_it_to_the_person(tmp_path: Path) -> None:
+    path = tmp_path / "table.csv"
+    TABLES.write(path, b"first")
+    TABLES.update(path, b"updated")
+    TABLES.check(path)
+    for change, content in ((TABLES.edit, b"edited"), (TABLES.update, b"updated again"), (TABLES.edit, b"once more")):
+        change(path, content)
+        with pytest.raises(OutputTakenError):
+            TABLES.write(path, b"replaced")
+        assert path.read_bytes() == content
+    assert (TABLES.written_in(tmp_path), MODELS.written_in(tmp_path)) == ([path], [])
+
+
+def test_an_edited_file_is_no_longer_recognised_by_its_signature(tmp_path: Path) -> None:
+    path = tmp_path / "copied"
+    path.write_bytes(b"ours: first")
+    STORED.edit(path, b"ours: edited")
+    with pytest.raises(OutputTakenError):
+        STORED.remove(path)
+    assert path.read_bytes() == b"ours: edited"
+
+
+def test_a_foreign_file_is_replaced_only_if_it_is_adopted_recognised_or_forced(tmp_path: Path) -> None:
+    paths = adopted, recognised, forced, foreign = [tmp_path / name for name in "abcd"]
+    for path in paths:
+        path.write_text(path.name)
+    output = Output("table", recognises=lambda path: path == recognised)
+    output.adopt(adopted)
+    output.write(adopted, b"1")
+    output.write(recognised, b"2")
+    with output.writing(forced, force=True, mode=0o600) as stream:
+        stream.write(b"3")
+    with pytest.raises(OutputTakenError):
+        output.write(foreign, b"4")
+    assert [path.read_text() for path in paths] == ["1", "2", "3", "d"]
+    assert stat.S_IMODE(forced.stat().st_mode) == 0o600
+
+
+def test_fixed_files_are_completed_unless_another_file_has_one_of_their_names(tmp_path: Path) -> None:
+    kept, missing, refused = tmp_path / "kept", tmp_path / "below" / "missing", tmp_path / "refused"
+    kept.write_bytes(b"1")
+    TABLES.create(tmp_path, {kept: b"1", missing: b"2"})
+    with pytest.raises(OutputTakenError):
+        TABLES.create(tmp_path, {refused: b"3", kept: b"4"})
+    assert {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()} == {kept: b"1", missing: b"2"}
