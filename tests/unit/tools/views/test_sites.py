@@ -154,6 +154,13 @@ def test_a_cause_lists_its_sites_and_no_site_without_rows_is_left_to_go_on():
     assert lines_of(joined("bern", problem="failed"), joined("lyon", fit=FitAnswer(min_count=10))) == []
 
 
+def test_only_a_plan_is_told_that_a_site_needs_noise():
+    joins = joined("bern", problem="needs_noise"), joined("lyon")
+    (advice,) = lines_of(*joins, fit="plan", kind="study")
+    assert "--row-epsilon" in advice
+    assert lines_of(*joins) == lines_of(joined("lyon"), fit="plan", kind="study") == []
+
+
 def test_the_analyses_of_a_plan_are_grouped_by_where_they_wait_or_are_refused():
     small, unfit = Remark(kind="small_cells", analyses=(0, 1, 2)), Remark(kind="unfit", analyses=(2,))
     harmless = Remark(kind="repeated", analyses=(3,))
