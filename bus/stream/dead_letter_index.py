@@ -201,7 +201,9 @@ class _LetterIndex:
         if subject is None:
             self._add_from_shared_subject(message)
             return
-        self._records.add(subject)
+        # A record among the given subjects is known already, and ``read_later_records`` may have found it forged.
+        if message.subject not in (self._subjects or {}):
+            self._records.add(subject)
         key = subject.sequence, subject.consumer
         if subject.kind == "retry":
             self._retried[key] = message.sequence, message.time
