@@ -1,4 +1,4 @@
-"""Which sites a waiting run names, and how it says to go on."""
+"""The advice of a waiting run: its absent sites, and the commands for going on."""
 
 import re
 

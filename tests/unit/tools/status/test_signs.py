@@ -1,4 +1,4 @@
-"""Whom a run needs, who is there, and when a change of that is reported."""
+"""The parts that a run needs, their signs of life, and the reports of changes."""
 
 import asyncio
 from datetime import UTC, datetime, timedelta

@@ -1,4 +1,4 @@
-"""What a view says of each site: what it owes, what it has reported, and why it refuses a fit."""
+"""The sites in the view of a run: their open replies, their scores, and their reasons for refusing a fit."""
 
 import re
 
