@@ -1,18 +1,22 @@
-"""The measures on which the checks of data rest, and the names by which they know persons."""
+"""The measures on which the checks of data rest, and the limits of their rules on labels, copies and persons."""
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 import numpy as np
 import pytest
 
-from fedbus.data.checks.persons import Naming, has_person_number_name, naming_of
+from fedbus.data.checks.copies import find_copies
+from fedbus.data.checks.labels import find_wrong_labels
+from fedbus.data.checks.persons import Naming, find_shared_users, has_person_number_name, naming_of
 from fedbus.data.checks.survey import MIN_PAIRS, Survey
 from fedbus.data.dataset import ExampleEntry
 from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
 
 
-def _part(labels: str, first: int = 0) -> Examples:
+def _part(labels: Sequence[str], first: int = 0) -> Examples:
     """Example n has the value n. The names of the files are in the opposite order."""
     numbers = range(first, first + len(labels))
     entries = [
@@ -61,3 +65,47 @@ def test_a_header_tells_how_surely_it_names_persons(naming: Naming) -> None:
     assert {name: naming_of(name) for name in names} == dict.fromkeys(names, naming)
     withheld = names if naming is Naming.NUMBER else [name for name in names if name in ("patient_code", "case_no")]
     assert [*filter(has_person_number_name, names)] == withheld
+
+
+@pytest.mark.parametrize(
+    ("classes", "is_wrong"),
+    [
+        (["cat"], True),
+        (["cat", "dog"], False),
+        (["cat", "dog", "['cat', 'dog']"], True),
+        (["cat|dog", "dog|fox"], True),
+        (["cat|dog", "owl|fox"], False),
+        (["blue", "green", "blue green"], False),
+        (["blue", "green", "blue green", "green blue", *(f"shade {letter}" for letter in "abcdefgh")], True),
+        (["blue", "green", "blue green", "green blue", *(f"shade {letter}" for letter in "abcdefghi")], False),
+        (["1", "2", "1.2", "2.1"], False),
+        ([*"0123456789", "0.5"], True),
+        ([*"012345678", "0.5"], False),
+        ([*"0123456789", "10"], False),
+    ],
+)
+def test_a_single_class_lists_and_scores_are_no_ordinary_classes(classes: list[str], is_wrong: bool) -> None:
+    assert bool([*find_wrong_labels(Survey([_part(classes)], SourceOptions()))]) == is_wrong
+
+
+@pytest.mark.parametrize(
+    ("copies", "relabelled", "new", "is_found"),
+    [(4, 0, 76, True), (4, 0, 77, False), (3, 0, 0, False), (7, 3, 0, True), (7, 4, 0, False)],
+)
+def test_enough_held_out_examples_must_equal_training_ones_also_in_their_label(
+    copies: int, relabelled: int, new: int, is_found: bool
+) -> None:
+    equal = copies + relabelled
+    parts = [_part("a" * 20), _part("a" * copies + "b" * relabelled + "a" * new, first=20 - equal)]
+    assert bool([*find_copies(Survey(parts, SourceOptions()))]) == is_found
+
+
+@pytest.mark.parametrize(
+    ("trained", "held_out", "is_found"), [("abcde", "axy..", True), ("abcde", "axyz", False), ("abcd.", "abcd", False)]
+)
+def test_more_than_a_quarter_of_the_held_out_users_must_be_known(trained: str, held_out: str, is_found: bool) -> None:
+    def with_users(users: str) -> Examples:
+        entries = [ExampleEntry(id="id", source="", user=user.strip(".") or None) for user in users]
+        return Examples(np.zeros((len(users), 1), np.float32), entries)
+
+    assert bool([*find_shared_users(Survey([with_users(trained), with_users(held_out)], SourceOptions()))]) == is_found
