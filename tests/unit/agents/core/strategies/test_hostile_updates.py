@@ -145,3 +145,38 @@ def test_centred_clipping_keeps_no_momentum_for_running_statistics() -> None:
 def test_equal_updates_give_that_update(strategy: str) -> None:
     for update in np.float32([[0, 0], [1, -2]]):
         np.testing.assert_array_equal(next_model(strategy, [update] * 3), update)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_each_robust_rule_adds_what_its_paper_defines_to_the_model(seed: int) -> None:
+    generator = np.random.default_rng(seed)
+    parent, *updates = generator.normal(size=(13, 6)).astype(np.float32)
+    rows = np.array(updates, np.float64)
+
+    def by_score(among: list[int], hostile: int) -> list[int]:
+        # Bulyan's last choices are among so few updates that the formula would leave no neighbour.
+        neighbours = max(1, len(among) - hostile - 2)
+        return sorted(
+            among, key=lambda one: np.sort(((rows[among] - rows[one]) ** 2).sum(axis=1))[: 1 + neighbours].sum()
+        )
+
+    left = list(range(12))
+    while len(left) > 2:
+        left.remove(by_score(left, 1)[0])
+    selected = np.delete(rows, left, axis=0)
+    nearest = np.argsort(np.abs(selected - np.median(selected, axis=0)), axis=0)[:8]
+    ranked = by_score(list(range(12)), 3)
+    for strategy, settings, change in (
+        ("trimmed-mean", {"cut": 0.3}, np.sort(rows, axis=0)[3:9].mean(axis=0)),
+        ("krum", {"hostile": 3}, rows[ranked[0]]),
+        ("multi-krum", {"hostile": 3}, rows[ranked[:9]].mean(axis=0)),
+        (
+            "multi-krum",
+            {"hostile": 3, "keep": 4, "weighted": True},
+            np.average(rows[ranked[:4]], 0, np.add(ranked[:4], 1)),
+        ),
+        ("bulyan", {"hostile": 1}, np.take_along_axis(selected, nearest, axis=0).mean(axis=0)),
+    ):
+        step = Step(1, parent, None, np.zeros(6, np.float32), {})
+        create_strategy(strategy, settings).step(stored(updates), step)
+        np.testing.assert_allclose(step.model, parent + change, atol=1e-6, err_msg=strategy)
