@@ -26,7 +26,7 @@ EXCUSED = {
     f"{CLI}.sites.site_audit": {f"{CLI}.server.audit_trail"},
     "fedbus.statistics.fits.effects": {"scipy"},
     "fedbus.statistics.studies.results.inference": {"scipy"},
-    "fedbus.data.tokens": {"huggingface_hub", "transformers"},
+    "fedbus.data.tokens": {"fedbus.data.hub_cache", "huggingface_hub", "transformers"},
     # The error for such a file names the package, when the site starts.
     "fedbus.data.formats.arrays": {"h5py", "scipy", "torch"},
     # Only a machine that has OpenVINO gets there.
