@@ -62,7 +62,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCapt
     patients(0).to_csv("rows.csv", index=False)
     site = Site()
 
-    async def introduce(gateway: object, *, is_known: bool) -> SiteRuns:
+    async def introduce(gateway: object, **_: object) -> SiteRuns:
         return SiteRuns(site="bern", runs=())
 
     async def serve(address: object, context: SiteContext, listed: SiteRuns) -> None:
