@@ -5,6 +5,8 @@ import { ModelContext } from '../../src/dashboard/context';
 import type { Model, OpenRun } from '../../src/dashboard/model';
 import { TrainPage } from '../../src/dashboard/pages/train';
 import { ClassMeasures, MAX_CLASSES } from '../../src/dashboard/parts/class_measures';
+import { FileButton } from '../../src/dashboard/parts/elements';
+import { useCriterion } from '../../src/dashboard/parts/learning_curves';
 import { HelperSteps } from '../../src/dashboard/parts/privacy';
 import * as runObjects from '../../src/dashboard/run_objects';
 import type { RoundView } from '../../src/runs/round_view';
@@ -63,6 +65,34 @@ test.each([
     ['seals', 'sum'].filter((_, index) => cells[index] === 'awaited').map((step) => `${name} ${step}`),
   );
   expect(steps).toEqual(awaited);
+});
+
+test.each([
+  { bestBy: ['f1'], first: 'f1' },
+  { bestBy: ['f1', 'f1'], first: 'f1' },
+  { bestBy: ['f1', 'auc'], first: 'accuracy' },
+  { bestBy: ['loss', 'loss'], first: 'accuracy' },
+])('a chart of runs that are judged by $bestBy starts with $first', ({ bestBy, first }) => {
+  const views = bestBy.map((best_by) => ({ best_by, kind: 'image-classification', has: {} }) as RunView);
+  expect(resultOf(() => useCriterion(views, ['accuracy', 'f1', 'auc'])[0])).toBe(first);
+});
+
+test('a file button forgets its files, so that choosing them again is a change, and ignores an empty choice', () => {
+  const onChoose = vi.fn();
+  const { children } = FileButton({ label: 'Add', onChoose }).props;
+  const field = toChildArray(children).find(isValidElement) as VNode<{ onChange: (event: object) => void }>;
+  const files = [new File([], 'a.csv'), new File([], 'b.csv')];
+  // As in a browser, emptying the value also empties the list of files.
+  const currentTarget = {
+    value: 'a.csv',
+    get files() {
+      return this.value === '' ? [] : files;
+    },
+  };
+  field.props.onChange({ currentTarget });
+  expect(currentTarget.value).toBe('');
+  field.props.onChange({ currentTarget });
+  expect(onChoose.mock.calls).toEqual([[files]]);
 });
 
 test('the mean over the classes includes those that a long table hides', () => {

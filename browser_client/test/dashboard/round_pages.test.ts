@@ -177,6 +177,7 @@ describe("the page of a user's task", () => {
     expect([links('#later'), links('#late')]).toEqual([[`${RUN}/rounds/2/users/cy`], []]);
     await visit(`${RUN}/rounds/2/users/cy`, story);
     expect([links('#later'), links('#late')]).toEqual([[], [`${RUN}/rounds/1`]]);
+    expect(texts('#user-events b')).toEqual(['images.labelled', 'task.assigned', 'update.submitted']);
     expect(texts('.figure dd').at(-1)).toBe('1.5 kB');
   });
 

@@ -49,6 +49,7 @@ def test_chosen_examples_come_from_their_files_in_the_chosen_order(dataset: Data
     np.testing.assert_equal(dataset.thumbnails(2), IMAGES[:, ::2, ::2])
 
 
+@pytest.mark.quick
 def test_dropping_unlabelled_examples_twice_keeps_the_others_and_no_old_file(dataset: Dataset, tmp_path: Path) -> None:
     with pytest.raises(DatasetError, match="z"):
         write_labels(dataset, {"a": "z"}, ["z"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import tomllib
 from dataclasses import replace
 from datetime import timedelta
@@ -16,6 +17,7 @@ from fedbus.agents.core.rounds.protection_notices import NoiseTooStrongError, ch
 from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.rounds.submissions import Rejection
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA, PACKAGES
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
@@ -120,6 +122,15 @@ def test_the_addresses_of_a_household_are_one_network():
 def test_settings_that_cannot_work_are_refused(settings, message):
     with pytest.raises(FedbusError, match=message):
         config_of(**settings)
+
+
+@pytest.mark.parametrize("model", [{}, {"model": "mlp"}])
+def test_a_list_of_classes_is_refused_beside_a_schema(tmp_path, model):
+    columns = [{"type": "number", "name": "age", "low": 0, "high": 90}]
+    label = {"type": "classes", "name": "buys", "classes": ["no", "yes"]}
+    (path := tmp_path / "schema.json").write_text(json.dumps({"columns": columns, "label": label}))
+    with pytest.raises(WrongUsageError, match=r"sources\.classes"):
+        config_of(sources={"like": path, "classes": "a,b", **model})
 
 
 def test_the_schema_of_the_guide_is_scaled_by_its_ranges(tmp_path):

@@ -17,7 +17,7 @@ from fedbus.agents.helper.folder import JOURNAL, HelperFolder, stored_runs
 from fedbus.agents.helper.followed_run import follow_run
 from fedbus.agents.helper.gateway import Gateway
 from fedbus.agents.runtime.address import GatewayUnreachableError
-from fedbus.agents.runtime.gateway_connection import MAX_DOCUMENT_BYTES
+from fedbus.agents.runtime.gateway_connection import MAX_DOCUMENT_BYTES, RequestRefusedError
 from fedbus.bus.interface import DEFAULT_TYPE
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from tests.support.builders import RUN
@@ -33,6 +33,7 @@ class Operator:
         self.start = new_event(self.run.started, source="test")
         self.path, self.loses_sums = path, False
         self.sums: list[bytes] = []
+        self.refusal: httpx2.Response | None = None
 
     async def visit(self) -> bool:
         """Let a new helper read the events so far, and send what is due. Return whether it is done with the run."""
@@ -62,6 +63,8 @@ class Operator:
             self.run.add((HelperJoined if kind == "statements" else SealsChecked).model_validate_json(request.content))
             return streamed(b"published\n")
         self.sums.append(request.content)
+        if self.refusal:
+            return self.refusal
         if self.loses_sums:
             raise httpx2.ReadError("lost")
         total = self.run.memory.add(request.content, DEFAULT_TYPE)
@@ -95,6 +98,29 @@ async def test_a_sum_whose_request_failed_is_sent_again_with_the_same_noise(oper
     await operator.visit()
     assert (len(operator.sums), len(set(operator.sums))) == (3, 1)
     assert len(operator.run.events(ModelPublished)) == 1
+
+
+def refusal(status: int, code: str) -> httpx2.Response:
+    return httpx2.Response(
+        status, headers={"Content-Type": "text/plain"}, content=streamed(f"no [{code}]".encode()).stream
+    )
+
+
+@pytest.mark.parametrize(("status", "code"), [(400, "malformed"), (409, "conflicting_event")])
+async def test_a_run_is_given_up_if_the_gateway_rejects_the_message_itself(
+    operator: Operator, caplog: pytest.LogCaptureFixture, status: int, code: str
+) -> None:
+    operator.refusal = refusal(status, code)
+    await operator.visit()
+    (error,) = (record for record in caplog.records if record.levelno == logging.ERROR)
+    assert code in error.message
+
+
+async def test_a_refused_token_does_not_give_the_run_up(operator: Operator, caplog: pytest.LogCaptureFixture) -> None:
+    operator.refusal = refusal(401, "token")
+    with pytest.raises(RequestRefusedError):
+        await operator.visit()
+    assert all(record.levelno < logging.ERROR for record in caplog.records)
 
 
 async def test_the_key_is_deleted_when_the_run_has_finished(

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 import fedbus
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import ACCURACY, named_measure
 from fedbus.agents.core.schemas.results import Halves, Score
@@ -26,6 +27,7 @@ from fedbus.tools.experiments.sides import Side
 from fedbus.tools.run_control.parsing import RunFileError
 from tests.conftest import SMALL_RUN
 from tests.support.builders import Stream, config, run_started
+from tests.unit.tools.analysis.report import runs
 from tests.unit.tools.experiments.made_up import results, scores
 from tests.vectors.view_case import evaluated
 
@@ -198,6 +200,20 @@ def test_a_run_keeps_the_curves_of_both_halves_apart():
     assert curves == [[0.5, 0.75, 0.875], [0.25, 1, 0.75], [0.75, 0.5, 1]]
     assert (run.best_round, run.stops_by) == (1, {Criterion()})
     assert not scores_with_halves((0.25, 0.75), stop_after=2).stops_by
+
+
+def test_the_reported_scores_of_a_class_are_those_of_the_report_half():
+    event, stored = runs.evaluated(0, 0.6)
+    half = {"precision": [0.1] * 4, "recall": [0.2, 0.25, 0.3, 0.35], "f1": [0.4] * 4}
+    details = EvaluationDetails.model_validate(stored[event.details.sha256] | {"report_half": half})
+    halves = Halves(selection=event.base, report=event.base)
+    stream = Stream()
+    stream.add(run_started(config()))
+    stream.add(event.model_copy(update={"base_halves": halves, "updated_halves": halves}))
+    run = scores_of(stream.events, {event.details.sha256: details})
+    recalls = [Criterion("recall", name) for name in details.classes]
+    assert [run.reported[recall][0] for recall in recalls] == half["recall"]
+    assert [run.curves[recall][0] for recall in recalls] == list(details.updated.measures.recall)
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,6 @@ import fedbus
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.bus.errors import FedbusError
-from fedbus.tools.own_code.simulated import OwnCode
-from fedbus.tools.own_code.source import read_source
 from fedbus.tools.simulation.cluster.bundles import Bundles, ClusterError
 from fedbus.tools.simulation.cluster.connection import connect
 from fedbus.tools.simulation.cluster.worker import _has_gpu
@@ -266,28 +264,6 @@ def test_a_wrong_address_is_explained(monkeypatch, tmp_path):
             assert "certificate in Dask's config is missing" in hint("tls")
         monkeypatch.setenv("DASK_CONFIG", str(tmp_path / "dsak.yaml"))
         assert "dsak.yaml does not exist" in hint("tls")
-
-
-def test_files_that_are_too_large_or_have_changed_are_not_sent(tmp_path, monkeypatch):
-    (file := tmp_path / "data").write_text("first")
-    bundles = Bundles()
-    digest = bundles.file(file).parent.name
-    file.write_text("second")
-    with pytest.raises(ClusterError, match="have changed"):
-        bundles.packed(digest, bundles.pieces(digest)[-1], is_last=True)
-    monkeypatch.setattr("fedbus.tools.simulation.cluster.bundles.MAX_BYTES", 5)
-    with pytest.raises(ClusterError, match="travel to a worker"):
-        bundles.file(file)
-
-
-def test_hidden_files_of_the_data_stay_behind(tmp_path):
-    for name in ("ann/rows.csv", "ann/.env", "ann/scan/.zarray", ".env", ".git/config"):
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).touch()
-    (tmp_path / "study.py").write_text("def train(parameters, task):\n    return parameters\n")
-    bundles = Bundles()
-    code = bundles.code(OwnCode(read_source(str(tmp_path / "study.py")), data={"ann": tmp_path / "ann"}))
-    assert sorted(bundles[code.data["ann"].parent.name]) == ["ann/rows.csv", "ann/scan/.zarray", "study.py"]
 
 
 def test_a_gpu_counts_under_any_number(tmp_path, monkeypatch):

@@ -26,8 +26,8 @@ def objection(rows: pd.DataFrame, **choices: object) -> str:
     ("rows", "count"),
     [
         (ALL[:201], 1),
-        (ALL[:209], 9),
-        (ALL[:210], None),
+        pytest.param(ALL[:209], 9, marks=pytest.mark.quick),
+        pytest.param(ALL[:210], None, marks=pytest.mark.quick),
         (ROWS[3:], 3),
         (ROWS[::-1][["ill", "ward", "chol", "age"]], None),
         (pd.concat([ROWS, ROWS[:1]]), 1),

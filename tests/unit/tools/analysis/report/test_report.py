@@ -11,12 +11,12 @@ import pytest
 from rich.console import Console
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
-from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, UpdateRejected, UpdateSubmitted
 from fedbus.tools.analysis.report import RunReport, best_in_words, build_report, results_in_words, summary_table
-from fedbus.tools.analysis.report.build import NoSuchRunError
+from fedbus.tools.analysis.report.build import NoSuchRunError, round_report
 from fedbus.tools.analysis.report.write import json_file, render_html, replace_report
 from fedbus.tools.views.run import RunView
-from tests.support.builders import RUN, Stream, config, planned, run_started
+from tests.support.builders import RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.unit.tools.analysis.report.runs import CLASSES, IMAGES, a_run, evaluated, model_of
 
 
@@ -138,6 +138,24 @@ def test_a_failed_round_is_reported_with_its_reason():
     report = report_on(stream, details)
     assert report.rounds[1].failed == "0 of 3 updates were accepted"
     assert report.rounds[1].updates_missing == 3
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_user_is_either_accepted_rejected_or_missing_in_a_round_that_has_not_closed(has_failed: bool):
+    stream = Stream()
+    for data in (run_started(config(users=6)), RoundStarted(run=RUN, round=1), planned(6, 6), *map(assigned, "abcdef")):
+        stream.add(data)
+    stream.add(submitted("a"))
+    for user in "bc":
+        attempt = f"seq-{stream.add(submitted(user)).sequence}"
+        stream.add(
+            UpdateRejected(run=RUN, round=1, user=user, attempt=attempt, code="nonfinite", reason="NaN", client="cli")
+        )
+    if has_failed:
+        stream.add(RoundFailed(run=RUN, round=1, reason="too few"))
+    view = RunView.of(stream.events)
+    report = round_report(view, view.rounds[1])
+    assert (report.updates_accepted, report.updates_rejected, report.updates_missing) == (1, 2, 3)
 
 
 def test_only_a_failure_with_an_error_code_has_the_field_code():
