@@ -25,6 +25,7 @@ REMOVED = re.compile(r"[ .](gaps|distinct)\b")
 
 
 @pytest.mark.parametrize("commit", WITH_PUBLIC_API)
+@pytest.mark.in_ci("b24d00ce7")
 def test_each_call_of_a_released_api_still_binds(commit: str, built_once: BuiltOnce, tmp_path: Path) -> None:
     version = released(commit, built_once)
     # With -P, the modules beside the program hide none of the release.

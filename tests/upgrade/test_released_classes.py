@@ -45,6 +45,7 @@ async def test_a_run_with_own_classes_replays_and_pays_for_no_label_again(shell:
     assert reported["final"]["model_sha256"] == before["final"]["model_sha256"]
 
 
+@pytest.mark.full
 async def test_a_released_client_takes_part_in_a_run_with_weights(shell: Shell, built_once: BuiltOnce) -> None:
     write_photos(shell.folder / "photos")
     write_classifier(shell.folder / "vit", KNOWN)

@@ -118,6 +118,7 @@ def labelled_sites(folder, *labels):
 @pytest.mark.parametrize(
     "declared", ['categories = { 1 = "Women", 2 = "Men" }', "categories = [1, 2]", 'type = "number"']
 )
+@pytest.mark.in_ci('categories = { 1 = "Women", 2 = "Men" }')
 def test_labels_that_contradict_the_plan_or_another_site_refuse_the_analysis(tmp_path, declared):
     sites = labelled_sites(tmp_path, {1: "Female", 2: "Male"}, {1: "männlich", 2: "weiblich"})
     with pytest.raises(

@@ -52,7 +52,7 @@ def visible(out: Path) -> dict[str, bytes]:
     return {name: content for name, content in content_of(out).items() if not name.startswith(".")}
 
 
-@pytest.mark.in_ci("missing-SIGKILL", "own-SIGKILL", "shared-SIGKILL", "shared-SIGTERM")
+@pytest.mark.in_ci("own-SIGKILL", "shared-SIGTERM")
 @pytest.mark.parametrize("stop", ["SIGKILL", "SIGTERM", "SIGINT"])
 @pytest.mark.parametrize("place", ["missing", "own", "link", "shared", "current"])
 def test_a_writer_that_is_stopped_at_any_step_leaves_one_result_and_can_be_repeated(
