@@ -23,7 +23,7 @@ from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.folder_locks import LOCK_PREFIX
 from fedbus.bus.process.private import private_folder
 from fedbus.bus.process.receipts import RECEIPT, read_receipt
-from fedbus.bus.process.systems import exchange_folders, when_free
+from fedbus.bus.process.systems import exchange_folders, locked_folder, when_free
 from fedbus.bus.process.temporary_folders import work_folder
 
 
@@ -96,7 +96,7 @@ def _apply(moves: Moves, folder: Path, work: Path) -> None:
 
 
 def _exchanged(folder: Path, moves: Moves, work: Path) -> bool:
-    """Change a folder in one step. Return False if its content, its place or its file system does not allow that."""
+    """Change a folder in one step. Return False if its content, place, lock or file system does not allow that."""
     with contextlib.ExitStack() as stack:
         try:
             # After a kill, the user's shell would be in the hidden folder.
@@ -111,6 +111,9 @@ def _exchanged(folder: Path, moves: Moves, work: Path) -> bool:
             originals_work.mkdir()
             # Try it early: Windows and NFS, which refuse it, could not delete the links to open files.
             exchange_folders(twins_work, originals_work)
+            # The twin would lack the lock of a temporary folder, so another process could delete it as a leftover.
+            if not stack.enter_context(locked_folder(folder)):
+                return False
             _link_all([Path(), *own], folder, hidden)
             _apply(_linked(moves, twins_work), hidden, twins_work)
             for_original = _linked(moves, originals_work)

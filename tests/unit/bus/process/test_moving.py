@@ -17,6 +17,7 @@ from fedbus.bus.process import moving
 from fedbus.bus.process.outputs import Output, OutputTakenError, together
 from fedbus.bus.process.receipts import RECEIPT
 from fedbus.bus.process.systems import exchange_folders
+from fedbus.bus.process.temporary_folders import remove_left_behind, temporary_folder
 from tests.support.disturbed import before_each_step
 from tests.support.folders import content_of
 
@@ -157,3 +158,17 @@ def test_a_failure_leaves_no_new_folder(tmp_path: Path) -> None:
     with pytest.raises(KeyError), MODELS.staging(tmp_path / "runs" / "today" / "out"):
         raise KeyError
     assert os.listdir(tmp_path) == []
+
+
+def test_a_temporary_folder_never_looks_abandoned_while_it_gets_results(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def exchange_and_clean_up(first: Path, second: Path) -> None:
+        exchange_folders(first, second)
+        assert remove_left_behind(tmp_path) == 0
+
+    monkeypatch.setattr(moving, "exchange_folders", exchange_and_clean_up)
+    with temporary_folder("data", tmp_path) as out:
+        for files in (OLD, NEW):
+            write(out, files)
+            assert visible(out) == files
