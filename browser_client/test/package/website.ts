@@ -331,3 +331,9 @@ export function useWebsite(): void {
     vi.unstubAllGlobals();
   });
 }
+
+/** Return the result of a call, once the page has also done all that follows from it. */
+export async function after<T>(call: Promise<T>): Promise<T> {
+  await Promise.allSettled([call, pass()]);
+  return call;
+}

@@ -53,7 +53,7 @@ def test_both_readers_of_arff_give_the_same_cells_and_only_one_survives_a_broken
         ("10", 10),
         ("1.05", 1.05),
         (f"{2**53}", 2**53),
-        *((cell, cell) for cell in ("01", "-", f"{2**53 + 2}")),
+        *((cell, cell) for cell in ("01", "09", "00501", "-", f"{2**53 + 2}")),
     ],
 )
 def test_a_column_is_parsed_as_numbers_only_if_that_changes_no_cell(cell: str, value: float | str) -> None:
