@@ -151,7 +151,7 @@ class StreamRefusedError(FedbusError):
 class StreamsNotMovedError(FedbusError):
     """The server has the config for separate accounts, but its streams are still in the earlier account.
 
-    Nothing is lost. [Move them](../operate/upgrading.md#accounts). If the store is meant to be empty, repeat your
+    Nothing is lost. [Move them](../operate/maintenance.md#accounts). If the store is meant to be empty, repeat your
     `fedbus nats-config`, and restart the server.
     """
 

@@ -255,7 +255,7 @@ class BrokerConnection:
         if self.user == OPERATOR and subject.lower() == CREATE_EVENT_STREAM.lower():
             return StreamsNotMovedError(
                 f"the streams of the broker at {self.settings.shown_address} have not been moved to their account",
-                hint='stop the server, and finish the steps of "Accounts" in docs/operate/upgrading.md',
+                hint='stop the server, and finish the steps of "Accounts" in docs/operate/maintenance.md',
             )
         if should_allow(self.user, subject):
             # This version grants the permission, so the broker's config must come from an earlier one.

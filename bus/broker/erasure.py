@@ -32,7 +32,7 @@ _SEQUENCES = TypeAdapter(list[int])
 class ErasureRefusedError(FedbusError):
     """The broker does not erase a message. Earlier versions created an event stream that forbids it.
 
-    See [stores of earlier versions](../operate/upgrading.md#stores-of-earlier-versions), and then repeat the command.
+    See [stores of earlier versions](../operate/maintenance.md#erasing), and then repeat the command.
     """
 
     code = "erasure_refused"
@@ -43,7 +43,7 @@ async def check_erasable(connection: BrokerConnection) -> None:
     if (await connection.stream_info(EVENT_STREAM)).config.deny_delete:
         raise ErasureRefusedError(
             "an earlier version has made the broker's events undeletable; nothing was changed",
-            hint="restart fedbus up or fedbus broker; for other brokers, see docs/operate/upgrading.md",
+            hint="restart fedbus up or fedbus broker; for other brokers, see docs/operate/maintenance.md",
         )
 
 

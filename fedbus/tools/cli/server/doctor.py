@@ -144,7 +144,7 @@ async def _broker() -> CheckResult:
 async def _accounts() -> list[CheckResult]:
     """Check that no login can destroy data: at the running broker, or else in this folder's store of a cluster."""
     name = "accounts of the broker"
-    advice = 'see "Accounts" in docs/operate/upgrading.md'
+    advice = 'see "Accounts" in docs/operate/maintenance.md'
     shared = CheckResult(name, False, "all logins share one, so a hostile login can destroy data", advice, needed=False)
     settings = BrokerDiscovery(OPERATOR).settings
     if settings().user != OPERATOR:

@@ -26,7 +26,7 @@ NO_FIRST_ACCOUNT = (
 """nats-server (2.15) enables JetStream for applications without an account only as long as no account is configured."""
 ONE_ACCOUNT = (
     "The logins still share one account, because the server's streams are in it. A hostile login can therefore destroy "
-    'data. To change that, see "Accounts" in docs/operate/upgrading.md, which uses'
+    'data. To change that, see "Accounts" in docs/operate/maintenance.md, which uses'
 )
 
 
