@@ -26,7 +26,7 @@ EPOCHS = 3
 def task_seconds(artifacts: Path, data: Path, images: int, threads: int) -> float:
     """Return the seconds for prediction and training of the single user's task."""
     folders = ("--artifacts", str(artifacts), "--data", str(data), "--held-out", str(data))
-    options = ("--images", str(images), "--epochs", str(EPOCHS), "--threads", str(threads), "--learning-rate", "1e-6")
+    options = ("--examples", str(images), "--epochs", str(EPOCHS), "--threads", str(threads), "--learning-rate", "1e-6")
     times = demo_report("browser:1", rounds=1, users=1, extra=(*folders, *options))["time"]
     return float(times["predict"] + times["train"])
 

@@ -14,7 +14,7 @@ from release.building import PACK_SITE_WHEEL, Release
 from release.programs import ReleaseError, run
 from release.version import Commit, checked_out_commit, numbers
 
-SMALL_DEMO = ("demo", "--clients", "native:1", "--users", "2", "--images", "2", "--rounds", "1", "--out", "demo")
+SMALL_DEMO = ("demo", "--clients", "native:1", "--users", "2", "--examples", "2", "--rounds", "1", "--out", "demo")
 _RELATIVE_LINK = re.compile(r'<(?:a|img)\b[^>]*? (?:href|src)="(?!#|\w+:)([^"]*)')
 _USE_CLIENT = "import { Client, Model, join } from 'fedbus-client';"
 

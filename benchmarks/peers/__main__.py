@@ -74,7 +74,7 @@ def run(command: Sequence[str], out: Path) -> tuple[Usage, Rounds]:
     usage = usage_of(command, out)
     # `fedbus demo` writes a recording of its run. All other commands write their rounds.
     if (recording := out / RECORDING).exists():
-        rounds = ours.rounds_of((event.time, event.data) for event in fedbus.recording(recording).events())
+        rounds = ours.rounds_of((event.time, event.data) for event in fedbus.load_recording(recording).events())
     else:
         rounds = Rounds.model_validate_json((out / ROUNDS).read_text())
     return usage, rounds

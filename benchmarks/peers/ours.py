@@ -41,7 +41,7 @@ def demo(settings: Mapping[str, Any], out: Path) -> list[str]:
         "--clip-to-median",
         "0",
     ]
-    for option, name in (("--users", "users"), ("--images", "images_per_user"), ("--rounds", "rounds")):
+    for option, name in (("--users", "users"), ("--examples", "images_per_user"), ("--rounds", "rounds")):
         argv += [option, str(settings[name])]
     return [*argv, "--out", str(out)]
 
@@ -75,7 +75,7 @@ async def run(settings: Mapping[str, Any]) -> Rounds:
     """Run a workload with the given settings."""
     async with fedbus.local(f"native:{CLIENTS}") as bus:
         started_run = await bus.start(settings)
-        await started_run.finished()
+        await started_run.wait()
         return rounds_of([(event.time, event.data) async for event in started_run.events()])
 
 

@@ -26,7 +26,7 @@ async def test_an_agent_that_beats_is_healthy_and_one_that_does_not_is_not(nats:
         assert not await has_heartbeat("absent", nats.settings, within_s=0.5)
 
 
-async def test_the_probe_of_an_earlier_compose_file_still_tells(nats: EmbeddedServer) -> None:
+async def test_the_probe_of_a_container_passes_silently(nats: EmbeddedServer) -> None:
     assert nats.settings.token is not None
     login = {"NATS_URL": nats.settings.url, "NATS_TOKEN": nats.settings.token.get_secret_value()}
     async with background(run_agent("idle", idle, load_settings=lambda: nats.settings)):
@@ -35,14 +35,14 @@ async def test_the_probe_of_an_earlier_compose_file_still_tells(nats: EmbeddedSe
         probe = await asyncio.create_subprocess_exec(
             sys.executable,
             "-m",
-            "agents.healthcheck",
+            "fedbus.agents.runtime.health",
             "idle",
             env=os.environ | login,
             stderr=asyncio.subprocess.PIPE,
         )
         _, said = await probe.communicate()
     assert probe.returncode == 0
-    assert said.decode().endswith("use python -m fedbus.agents.runtime.health\n")
+    assert said == b""
 
 
 async def test_nothing_is_healthy_without_a_broker() -> None:

@@ -49,7 +49,7 @@ async def test_a_demo_asks_nothing_that_labels_run_has_paid_for_and_uses_its_fil
         assert code == 0, output[-4000:]
 
     async def labels_of_a_demo(out: Path, *arguments: str, **more: str) -> dict[str, tuple[int | None, ...]]:
-        sizes = ["--users", 2, "--images", 4, "--rounds", 1, "--clients", "native:1"]
+        sizes = ["--users", 2, "--examples", 4, "--rounds", 1, "--clients", "native:1"]
         data = ["--data", few, "--held-out", DEFAULT_HELD_OUT_DATA]
         await fedbus("demo", *sizes, *data, "--out", out, *arguments, **more)
         events = [stored.event.data for stored in load_recording(out / "recording.jsonl.gz").events]

@@ -34,7 +34,7 @@ async def test_events_come_live_and_again_however_late(fedbus_bus: fedbus.Fedbus
         assert run.view.sequence >= event.sequence
         live.append(event)
     assert [live[0].type, live[-1].type] == ["run.started", "run.finished"]
-    late = await fedbus_bus.run(run.name)
+    late = await fedbus_bus.get_run(run.name)
     assert late.view.status == "completed"
     assert [one async for one in late.events()] == live
     assert [one async for one in late.events(since=live[2].sequence)] == live[2:]
@@ -63,7 +63,7 @@ async def test_a_connection_and_a_run_can_be_constructed_from_a_bus_alone(fedbus
 
 async def test_a_run_is_reported_tabled_recorded_and_replayed(fedbus_bus: fedbus.Fedbus, tmp_path: Path) -> None:
     run = await fedbus_bus.start(**SMALL)
-    assert await run.finished() == "completed"
+    assert await run.wait() == "completed"
     report = await run.report()
     assert [one.updates_accepted for one in report.rounds] == [3]
     assert list(run.table("rounds")["accuracy"]) == [report.base and report.base.accuracy, report.final.accuracy]
@@ -81,7 +81,7 @@ async def test_a_run_is_told_by_names_a_mapping_a_file_or_a_config(fedbus_bus: f
     assert [run.view.started and run.view.started.config for run in runs] == [config] * 4
     for run in runs:
         await run.cancel("it was a test")
-        assert await run.finished() == "cancelled"
+        assert await run.wait() == "cancelled"
 
 
 async def test_a_run_trains_on_prepared_data(fedbus_bus: fedbus.Fedbus, tmp_path: Path) -> None:
@@ -103,7 +103,7 @@ async def test_a_run_trains_on_prepared_data(fedbus_bus: fedbus.Fedbus, tmp_path
 
 async def test_a_run_begins_with_the_best_model_of_another(fedbus_bus: fedbus.Fedbus, tmp_path: Path) -> None:
     first = await fedbus_bus.start(**SMALL)
-    await first.finished()
+    await first.wait()
     with pytest.raises(RoundRefusedError) as refused:
         await first.start_round(2)
     assert f"fedbus run start --from {first.name}" in refused.value.hint
@@ -113,7 +113,7 @@ async def test_a_run_begins_with_the_best_model_of_another(fedbus_bus: fedbus.Fe
     assert best.round == first.view.best.round
     for chosen, expected in (("best", first.view.best.score), (1, (await first.report()).rounds[0])):
         second = await fedbus_bus.start(from_run=first, from_round=chosen, training={"learning_rate": 0.01})
-        await second.finished()
+        await second.wait()
         base = second.view.base
         assert base is not None
         assert (base.accuracy, base.loss) == (expected.accuracy, pytest.approx(expected.loss))
@@ -126,13 +126,13 @@ async def test_a_run_waits_for_its_first_round_where_it_is_told_to(fedbus_bus: f
     run = await fedbus_bus.start(go=False, **SMALL)
     assert run.view.rounds == {}
     await run.start_round()
-    assert await run.finished() == "completed"
+    assert await run.wait() == "completed"
 
 
 async def test_who_waits_for_a_run_that_fails_is_told_why(fedbus_bus: fedbus.Fedbus) -> None:
     run = await fedbus_bus.start(**SMALL, quorum={"deadline_s": 0.001, "extensions": 0})
     with pytest.raises(fedbus.RunFailedError, match="failed: "):
-        await run.finished()
+        await run.wait()
     assert (await run.report()).status == "failed"
 
 
@@ -143,7 +143,7 @@ async def test_what_is_wrong_is_refused_before_anything_starts(fedbus_bus: fedbu
     with pytest.raises(TypeError, match="not both: users"):
         await fedbus_bus.start({}, users=10)
     with pytest.raises(RunUnknownError):
-        await fedbus_bus.run("nobody-started-this")
+        await fedbus_bus.get_run("nobody-started-this")
     run = await fedbus_bus.start(go=False, **SMALL)
     with pytest.raises(RunNameTakenError):
         await fedbus_bus.start(name=run.name, **SMALL)
@@ -160,7 +160,7 @@ async def test_a_program_finds_the_fedbus_of_its_folder_or_environment_and_chang
     for url in (None, fedbus_system.nats_url):
         async with fedbus.connect(url) as bus:
             run = await bus.start(go=False, **SMALL)
-            assert bus.page.startswith(fedbus_system.gateway_url)
+            assert bus.dashboard.startswith(fedbus_system.gateway_url)
     assert dict(os.environ) == environment
     with pytest.raises(BrokerUnavailableError):
         async with fedbus.connect("nats://127.0.0.1:9"):
@@ -169,7 +169,7 @@ async def test_a_program_finds_the_fedbus_of_its_folder_or_environment_and_chang
         monkeypatch.setenv(name, value)
     (tmp_path / ".fedbus" / "connection.json").unlink()
     async with fedbus.connect() as bus:
-        assert (await bus.run(run.name)).view.status in ("labelling", "waiting")
+        assert (await bus.get_run(run.name)).view.status in ("labelling", "waiting")
 
 
 async def test_after_the_block_a_run_is_what_it_was_and_nobody_waits_for_more(fedbus_system: InstanceInfo) -> None:
@@ -178,7 +178,7 @@ async def test_after_the_block_a_run_is_what_it_was_and_nobody_waits_for_more(fe
     url = fedbus_system.nats_url.replace("://", f"://{login.user}:{login.password.get_secret_value()}@")
     async with fedbus.connect(url) as bus:
         run = await bus.start(go=False, **SMALL)
-        waiting = asyncio.create_task(run.finished())
+        waiting = asyncio.create_task(run.wait())
     with pytest.raises(DisconnectedError):
         await waiting
     assert run.view.users == 3

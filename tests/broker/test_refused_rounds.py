@@ -227,7 +227,7 @@ async def test_a_run_that_the_labeller_has_no_key_for_ends_at_once_and_its_start
     monkeypatch.setenv("OPENAI_API_KEY", key)
     # A busy machine's labeller takes longer to say it.
     monkeypatch.setattr(run_commands, "REFUSAL_S", 60.0)
-    command = ["run", "start", "--go", "--name", RUN, "--users", "2", "--rounds", "1", "--labeller", "openai"]
+    command = ["run", "start", "--start-round", "--name", RUN, "--users", "2", "--rounds", "1", "--labeller", "openai"]
     async with background(labeller.serve(bus, asyncio.Event())):
         result = await asyncio.to_thread(CliRunner().invoke, app, command)
     assert isinstance(result.exception, RunRefusedError)
@@ -240,7 +240,7 @@ async def test_a_run_that_the_labeller_has_no_key_for_ends_at_once_and_its_start
 
 async def test_a_labeller_that_says_nothing_refuses_nothing(bus: Bus, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run_commands, "REFUSAL_S", 0.2)
-    command = ["run", "start", "--go", "--name", RUN, "--users", "2", "--rounds", "1", "--labeller", "openai"]
+    command = ["run", "start", "--start-round", "--name", RUN, "--users", "2", "--rounds", "1", "--labeller", "openai"]
     result = await asyncio.to_thread(CliRunner().invoke, app, command)
     assert result.exit_code == 0
     assert await bus.find(f"ev.{RUN}.round.started.1") is not None

@@ -80,7 +80,7 @@ async def test_users_of_unequal_numbers_of_vectors_find_theirs_on_the_bus(bus: B
 async def test_text_lies_on_the_bus_as_windows_of_tokens(bus: Bus, tmp_path: Path) -> None:
     (tmp_path / "play.txt").write_text("ROMEO\nAy me!\nJULIET\nWherefore art thou Romeo?\n" * 5)
     artifacts, out = model_of("text", TEXT, tmp_path / "model"), tmp_path / "out"
-    speakers = ("--speaker", "[A-Z]+", "--held-out", 0.2, "--artifacts", artifacts)
+    speakers = ("--user-pattern", "[A-Z]+", "--held-out", 0.2, "--artifacts", artifacts)
     assert not prepare(tmp_path / "play.txt", "-o", out, *speakers)
     sources = RunSources(artifacts, out / "users", out / "held_out", "by-user")
     stored = await put_sources(bus, settings("text", 2, 1_000), sources)

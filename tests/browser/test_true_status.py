@@ -143,7 +143,7 @@ async def started_server(folder: Path, page: Path) -> AsyncIterator[Server]:
 @contextlib.asynccontextmanager
 async def viewed_run(server: Server, chromium: Browser, name: str = "shop", *options: str) -> AsyncIterator[Views]:
     async with fedbus.connect() as session, await chromium.new_context() as context:
-        size = ("--users", "20", "--images", "4", "--rounds", "500")
+        size = ("--users", "20", "--examples", "4", "--rounds", "500")
         await server.shell.run("run", "start", "--name", name, *size, *options)
         run = await session.get_run(name)
         await run.start_round()

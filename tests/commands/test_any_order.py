@@ -65,7 +65,7 @@ async def test_agents_and_who_watches_follow_a_broker_that_comes_back_on_another
     agents = [await shell.start("agent", name) for name in ("labeller", "dispatcher")]
     for one in agents:
         await one.says("connected; ready")
-    await shell.run("run", "start", "--users", "2", "--images", "2", "--rounds", "1", "--name", "shop")
+    await shell.run("run", "start", "--users", "2", "--examples", "2", "--rounds", "1", "--name", "shop")
     watch = await shell.start("watch", "shop", "--json")
     await watch.says("run.started")
     first = broker_of(shell)
@@ -185,7 +185,7 @@ async def test_the_folders_login_is_used_for_the_folders_broker_alone(shell: She
 
 
 async def test_env_invents_nothing_in_an_unrelated_folder(shell: Shell) -> None:
-    for command in ("env", "page"):
+    for command in ("env", "dashboard"):
         assert "no fedbus was started in this folder" in await shell.run(command, code=1)
     assert not (shell.folder / ".fedbus").exists()
 
@@ -203,12 +203,12 @@ async def test_the_address_of_the_page_comes_with_a_word_when_nothing_listens_th
     assert known is not None
     address = known.page()
     assert address.startswith(f"http://127.0.0.1:{port}/#/?token=")
-    printed, said, hint = (await shell.run("page", code=1)).splitlines()
+    printed, said, hint = (await shell.run("dashboard", code=1)).splitlines()
     assert printed == address
     assert said == f"fedbus: no gateway is running at http://127.0.0.1:{port} [gateway_unreachable]"
     assert hint.startswith("  start fedbus up, or fedbus agent")
     with socket.create_server(("127.0.0.1", port)):
-        assert (await shell.run("page")).splitlines() == [address]
+        assert (await shell.run("dashboard")).splitlines() == [address]
 
 
 def free_port() -> int:

@@ -101,7 +101,18 @@ async def test_a_run_behind_the_balancer_completes_although_one_of_two_gateways_
         for port in ports.values():
             await wait_for(partial(says, f"http://127.0.0.1:{port}/metrics", "fedbus_gateway_clients 1.0"))
     await shell.run(
-        "run", "start", "--name", "shop", "--users", "8", "--images", "4", "--rounds", "3", "--go", **login("cli")
+        "run",
+        "start",
+        "--name",
+        "shop",
+        "--users",
+        "8",
+        "--examples",
+        "4",
+        "--rounds",
+        "3",
+        "--start-round",
+        **login("cli"),
     )
     watching = await shell.start("watch", "shop", **login("cli"))
     await watching.says("round 1")

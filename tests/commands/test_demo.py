@@ -15,7 +15,7 @@ async def test_a_demo_that_made_no_model_says_so_and_leaves_none(shell: Shell) -
     for folder in ("out", "out/newest"):
         MODELS.write(shell.folder / folder / "inference.onnx", b"the model of an earlier demo")
     said = await shell.run(
-        *("demo", "--users", "2", "--images", "2", "--rounds", "1", "--clients", "native:1", "--out", "out"),
+        *("demo", "--users", "2", "--examples", "2", "--rounds", "1", "--clients", "native:1", "--out", "out"),
         *("--strategy", faulty_strategy.NAME, "--strategy-set", "fault=step"),
         code=1,
         FEDBUS_STRATEGIES=faulty_strategy.__name__,

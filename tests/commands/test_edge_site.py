@@ -15,7 +15,7 @@ from tests.commands.conftest import Shell
 @pytest.mark.large
 async def test_a_site_waits_for_a_hub_that_comes_later(shell: Shell) -> None:
     (port,) = free_ports(1)
-    prepare = ("site", "prepare", str(DEFAULT_USERS_DATA), "--users", "2", "--images", "2", "-o", "lyon")
+    prepare = ("site", "prepare", str(DEFAULT_USERS_DATA), "--users", "2", "--examples", "2", "-o", "lyon")
     assert "1 to 40 letters" in await shell.run(*prepare, "--name", "ly.on", code=2)
     assert "lyon/site.json" in await shell.run(*prepare, "--name", "lyon")
     assert "[site_unknown]" in await shell.run("site", "up", ".", "--hub", "nats://site:x@127.0.0.1:1", code=1)

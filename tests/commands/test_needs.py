@@ -186,7 +186,7 @@ def test_a_missing_python_is_installed_into_the_checkout(installer: str, machine
 @pytest.mark.large
 async def test_a_demo_without_a_browser_says_so_and_trains_natively(shell: Shell) -> None:
     shell.environment["PATH"] = str(Path(sys.executable).parent)
-    said = await shell.run("demo", "--users", "2", "--images", "2", "--rounds", "1", "--out", "out")
+    said = await shell.run("demo", "--users", "2", "--examples", "2", "--rounds", "1", "--out", "out")
     assert "no Chromium found: two native clients train instead" in said
     assert "completed" in said
     said = await shell.run("demo", "--clients", "browser:1", code=1)

@@ -20,7 +20,7 @@ async def test_a_demo_leaves_nothing_but_fetched_objects_in_the_home(shell: Shel
         for name in [name for name in shell.environment if name.startswith("XDG_")]:
             del shell.environment[name]
         shell.environment |= {"HOME": str(home), "TMPDIR": str(temporary)}
-        small = ["--users", "2", "--images", "2", "--rounds", "1", "--quorum", "1"]
+        small = ["--users", "2", "--examples", "2", "--rounds", "1", "--quorum", "1"]
         command = [sys.executable, "-m", "fedbus.tools.cli", "demo", *small, "--clients", "browser:1,native:1"]
         # A new process, because a forked one may have chosen its temporary folder before.
         demo = await shell.start_program(*command, "--out", "out")

@@ -100,7 +100,9 @@ async def test_a_proxy_of_the_page_forwards_a_round_its_events_and_an_upload(she
     await client.says("connected to")
     tls, login = ssl.create_default_context(cafile=authority), {"Authorization": f"Bearer {token}"}
     async with httpx2.AsyncClient(base_url=url, verify=tls, headers=login, timeout=90, trust_env=False) as http:
-        await shell.run("run", "start", "--name", "shop", "--users", "2", "--images", "2", "--rounds", "1", "--go")
+        await shell.run(
+            "run", "start", "--name", "shop", "--users", "2", "--examples", "2", "--rounds", "1", "--start-round"
+        )
         async with (
             http.stream("GET", "/runs/shop/events") as feed,
             contextlib.aclosing(feed.aiter_lines()) as lines,

@@ -18,7 +18,7 @@ from tests.conftest import wait_for
 from tests.support.builders import config, run_started
 from tests.support.run_options import run_in_file
 
-START = ("run", "start", "--users", "3", "--images", "2", "--rounds", "2")
+START = ("run", "start", "--users", "3", "--examples", "2", "--rounds", "2")
 
 
 async def up(shell: Shell, *options: str) -> None:
@@ -65,10 +65,10 @@ async def test_runs_are_listed_shown_and_started_again(shell: Shell) -> None:
 
 async def test_who_starts_a_second_fedbus_in_a_folder_is_told_of_the_first(shell: Shell) -> None:
     await up(shell)
-    page = await shell.run("page")
+    page = await shell.run("dashboard")
     said = await shell.run("up", "--port", page.split(":")[2].split("/")[0], code=1)
     assert "fedbus is already running here: `fedbus dashboard` prints its address" in " ".join(said.split())
-    assert await shell.run("page") == page
+    assert await shell.run("dashboard") == page
 
 
 @pytest.mark.large
@@ -76,7 +76,9 @@ async def test_a_cancelled_run_is_dropped_by_every_agent_and_client(shell: Shell
     await up(shell)
     client = await shell.start("client", "--native", "1")
     await client.says("connected to")
-    await shell.run("run", "start", "--users", "4", "--images", "20", "--epochs", "100", "--name", "long", "--go")
+    await shell.run(
+        "run", "start", "--users", "4", "--examples", "20", "--epochs", "100", "--name", "long", "--start-round"
+    )
     (log,) = await wait_for(lambda: list((shell.folder / ".fedbus" / "logs").glob("*-native-1.log")), within_s=30)
 
     async def at_work() -> bool:
@@ -99,7 +101,9 @@ async def test_a_cancelled_run_is_dropped_by_every_agent_and_client(shell: Shell
     assert "long is cancelled" in await shell.run("run", "cancel", "long")
     assert "no runs" in await shell.run("run", "list", "--open")
     # Everything goes on with the next run.
-    await shell.run("run", "start", "--users", "2", "--images", "2", "--rounds", "1", "--name", "next", "--go")
+    await shell.run(
+        "run", "start", "--users", "2", "--examples", "2", "--rounds", "1", "--name", "next", "--start-round"
+    )
     assert "completed" in await shell.run("watch", "next")
     assert "has already ended: completed" in await shell.run("run", "cancel", "next", code=1)
     ends = [one for one in await events(shell, "long") if "run.finished" in json.dumps(one)]

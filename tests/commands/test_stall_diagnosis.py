@@ -8,7 +8,7 @@ from fedbus.tools.cli.demo import demo as demo_module
 from fedbus.tools.cli.watching.stall_diagnosis import NO_CLIENT
 from tests.commands.conftest import Shell
 
-START = ("run", "start", "--users", "2", "--images", "2", "--rounds", "1", "--name", "shop")
+START = ("run", "start", "--users", "2", "--examples", "2", "--rounds", "1", "--name", "shop")
 NO_ROUND = "no round was started; start the first: fedbus round start shop"
 
 
@@ -30,12 +30,12 @@ async def test_without_clients_each_command_prints_once_how_to_start_one(shell: 
     assert "run completed" in watch.said
     assert [watch.said.count(line) for line in (NO_ROUND, NO_CLIENT)] == [1, 1]
     assert [up.said.count(line) for line in (NO_ROUND, NO_CLIENT)] == [0, 1]
-    assert "no client" not in await shell.run(*START[:-1], "other", "--go")
+    assert "no client" not in await shell.run(*START[:-1], "other", "--start-round")
 
 
 @pytest.mark.large
 async def test_a_demo_reports_that_no_client_is_connected(shell: Shell) -> None:
-    demo = await shell.start("demo", "--clients", "none", "--users", "2", "--images", "2", "--rounds", "1")
+    demo = await shell.start("demo", "--clients", "none", "--users", "2", "--examples", "2", "--rounds", "1")
     await demo.says(demo_module.NO_CLIENT)
     assert demo.process.returncode is None
     await demo.stop()

@@ -63,7 +63,9 @@ async def test_every_agent_ends_within_two_seconds(broker_now: str, shell: Shell
     await agents["gateway"].says("listening on")
     client = await shell.start("client", "--native", "1")
     await client.says("connected to")
-    await shell.run("run", "start", "--users", "9", "--images", "20", "--epochs", "100", "--name", "shop", "--go")
+    await shell.run(
+        "run", "start", "--users", "9", "--examples", "20", "--epochs", "100", "--name", "shop", "--start-round"
+    )
     await agents["dispatcher"].says("assigned 9 tasks")
     if broker_now == "dead":
         await gone(shell, broker)

@@ -21,7 +21,7 @@ from tests.commands.conftest import Shell
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 WIDTH, HEIGHT = 60, 15
 ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
-RUN = ("run", "start", "--users", "4", "--images", "4", "--rounds", "2", "--name", "shop", "--go")
+RUN = ("run", "start", "--users", "4", "--examples", "4", "--rounds", "2", "--name", "shop", "--start-round")
 
 
 async def in_a_terminal(

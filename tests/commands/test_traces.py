@@ -14,7 +14,7 @@ ONLY_PROTECTED = ["masked", "unmasked"]
 
 @pytest.mark.large
 async def test_a_demo_leaves_a_complete_trace_of_every_round(shell: Shell) -> None:
-    options = ("--users", "2", "--images", "2", "--rounds", "2", "--clients", "native:1", "--out", "out")
+    options = ("--users", "2", "--examples", "2", "--rounds", "2", "--clients", "native:1", "--out", "out")
     with collecting() as collector:
         await shell.run("demo", *options, OTEL_EXPORTER_OTLP_ENDPOINT=collector.url)
     traces = list(collector.traces().values())

@@ -139,7 +139,7 @@ def test_from_a_folder_of_pictures_to_a_run_in_chromium(
 ) -> None:
     artifacts, users, held_out = built(mode)
     out = tmp_path / "out"
-    demo = ["demo", "--users", 2, "--images", 4, "--rounds", 1, "--clients", "browser:1", "--out", out]
+    demo = ["demo", "--users", 2, "--examples", 4, "--rounds", 1, "--clients", "browser:1", "--out", out]
     demo += ["--artifacts", artifacts, "--data", users, "--held-out", held_out, "--labeller", "openai"]
     # A new head would otherwise get class sums, which take no training step.
     demo += ["--threads", threads, "--strategy", "fedavg"]

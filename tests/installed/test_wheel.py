@@ -36,7 +36,7 @@ model.fit();
 """
 ENGINE = ROOT / "browser_client" / "dist" / "ort-wasm-simd-threaded.wasm"
 """The wheel has only a compressed copy of this file."""
-SMALL = ("--users", "3", "--images", "2", "--rounds", "1")
+SMALL = ("--users", "3", "--examples", "2", "--rounds", "1")
 
 
 def fedbus(programs: Path, folder: Path, *words: str) -> str:

@@ -1,7 +1,7 @@
 """Replaying a recorded run must give the same models in every version of fedbus.
 
 ``small_run.jsonl.gz`` is the recording of
-``fedbus demo --users 4 --images 5 --rounds 2 --quorum 0.75 --clients browser:1,native:1``.
+``fedbus demo --users 4 --examples 5 --rounds 2 --quorum 0.75 --clients browser:1,native:1``.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ class Faulty(Strategy[RunningMean]):
     VECTORS = ("momentum",)
     fault: str = ""
 
-    def gather(self, parameters: int) -> RunningMean:
+    def new_accumulator(self, parameters: int) -> RunningMean:
         if self.fault == "gather":
             raise ZeroDivisionError("gather")
         return _Gathered(parameters, self.fault)

@@ -18,8 +18,9 @@ from fedbus.agents.core.schemas.protection import HelpedRuns
 from fedbus.agents.helper import gateway as helper
 from fedbus.agents.helper import service
 from fedbus.agents.helper.folder import HelperFolder, stored_runs
-from fedbus.agents.helper.gateway import HelperRefusedError, connected
+from fedbus.agents.helper.gateway import connected
 from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.gateway_connection import RequestRefusedError
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import filter_of
@@ -48,26 +49,26 @@ def joined(gateway: Gateway, name: str = "north", **changes: float) -> HelperJoi
 async def test_a_message_is_published_once_if_it_fits_the_run(gateway: Gateway) -> None:
     bus, first, check = gateway.bus, joined(gateway), SealsChecked(run="shop", round=1, helper="north")
     async with connected(Address(gateway.url), "north") as north:
-        with pytest.raises(HelperRefusedError, match=r"400: .* does not have the terms of shop \[statement_invalid\]"):
+        with pytest.raises(RequestRefusedError, match=r"400: .* does not have the terms of shop \[statement_invalid\]"):
             await north.send(joined(gateway, noise=0.0))
-        with pytest.raises(HelperRefusedError, match="400: the message is that of the helper own"):
+        with pytest.raises(RequestRefusedError, match="400: the message is that of the helper own"):
             await north.send(joined(gateway, "own"))
-        with pytest.raises(HelperRefusedError, match="400: round 1 of shop is not closed"):
+        with pytest.raises(RequestRefusedError, match="400: round 1 of shop is not closed"):
             await north.send(check)
         await bus.publish(CLOSED)
         for size, problem in ((55, "has 56 bytes, not 55"), (57, "at most 56 bytes")):
-            with pytest.raises(HelperRefusedError, match=f"400: .*{problem}"):
+            with pytest.raises(RequestRefusedError, match=f"400: .*{problem}"):
                 await north.send_sum("shop", RECORD, bytes(size))
         for _ in range(2):
             await north.send(first)
             await north.send(check)
             await north.send_sum("shop", RECORD, SUM)
-        with pytest.raises(HelperRefusedError, match=r"409: the run already has another helper\.joined"):
+        with pytest.raises(RequestRefusedError, match=r"409: the run already has another helper\.joined"):
             await north.send(joined(gateway))
-        with pytest.raises(HelperRefusedError, match=r"409: the run already has another masks\.summed"):
+        with pytest.raises(RequestRefusedError, match=r"409: the run already has another masks\.summed"):
             await north.send_sum("shop", RECORD, b"\1" + SUM[1:])
         await bus.publish(RunFinished(run="shop", status="cancelled", rounds=0))
-        with pytest.raises(HelperRefusedError, match="400: the run shop is over"):
+        with pytest.raises(RequestRefusedError, match="400: the run shop is over"):
             await north.send(check)
     assert (await gateway.events(HelperJoined), await gateway.events(SealsChecked)) == ([first], [check])
     (summed,) = await gateway.events(MasksSummed)
@@ -122,11 +123,11 @@ async def test_a_helpers_token_allows_only_its_own_part(bus: Bus, tmp_path: Path
         assert {path: (await http.head(path)).status_code for path in statuses} == statuses
         assert await refused(gateway, token) == "role"
         await helper.Gateway(http, "north").send(joined(gateway))
-        with pytest.raises(HelperRefusedError, match="403: this token belongs to the helper north"):
+        with pytest.raises(RequestRefusedError, match="403: this token belongs to the helper north"):
             await helper.Gateway(http, "own").send(joined(gateway, "own"))
         for other in others:
             http.headers = httpx2.Headers(Address(gateway.url, other).headers)
-            with pytest.raises(HelperRefusedError, match=r"403: .* but help is required"):
+            with pytest.raises(RequestRefusedError, match=r"403: .* but help is required"):
                 await helper.Gateway(http, "own").send(joined(gateway, "own"))
 
 

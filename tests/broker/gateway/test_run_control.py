@@ -76,7 +76,7 @@ async def test_a_form_starts_a_run_and_its_first_round(gateway: Gateway, page: h
     again = await page.post("/runs", json={"name": "new", "settings": settings})
     assert (again.status_code, "[run_exists]" in again.text) == (400, True)
     # A run with the same data and model uploads nothing. This request uses an earlier name of the path.
-    like = (await page.get("/form?like=new")).json()["fields"]
+    like = (await page.get("/runs/new?like=new")).json()["fields"]
     assert next(field["value"] for field in like if field["name"] == "strategy") == "median"
     assert "users" not in [field["name"] for field in like], "the data determine the users"
     answer = await page.post("/runs", json={"name": "newer", "like": "new", "settings": {"strategy": "fedavg"}})
@@ -232,7 +232,7 @@ async def test_the_gateway_publishes_as_the_operator_only_if_it_has_the_login(tm
                     httpx2.AsyncClient(base_url=url, headers={"Authorization": f"Bearer {token}"}, timeout=20) as http,
                 ):
                     assert (await http.get("/me")).json()["steers"] is (password is not None)
-                    answer = await http.post(f"/runs/{RUN}/end", json={})
+                    answer = await http.post(f"/runs/{RUN}/cancel", json={})
                     assert answer.status_code == status, answer.text
             assert await newest(operator, RUN, RunFinished)
 

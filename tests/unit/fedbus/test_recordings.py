@@ -85,4 +85,4 @@ def test_a_run_or_its_file_replays_and_a_difference_is_found(recording: fedbus.R
 def test_a_file_that_is_none_is_refused(tmp_path: Path) -> None:
     (tmp_path / "other.jsonl").write_text("{}\n")
     with pytest.raises(fedbus.FedbusError, match="is not a recording"):
-        fedbus.recording(tmp_path / "other.jsonl")
+        fedbus.load_recording(tmp_path / "other.jsonl")

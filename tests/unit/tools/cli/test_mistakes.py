@@ -36,7 +36,7 @@ MISTAKES = {
     "token create --role train --run ''": "'' cannot be a name",
     "token create --role train --expires soon": "'soon' is not like 90s",
     "demo --clients native:1 --data none": "none",
-    "demo --clients native:1 --users 1000 --images 1000": "examples",
+    "demo --clients native:1 --users 1000 --examples 1000": "examples",
     "demo --labeller microsoft/resnet-50": "did you mean model:microsoft/resnet-50?",
     "run start --users 0": "--users 0 needs a --site",
     "run start --name 'a b'": "'a b' cannot be a name",

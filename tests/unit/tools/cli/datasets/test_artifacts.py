@@ -139,7 +139,7 @@ def test_a_model_with_two_classes_of_one_name_goes_all_the_way(tmp_path: Path) -
 
     fedbus("data", "prepare", tmp_path / "pictures", "-o", tmp_path / "plain")
     fedbus("data", "export", tmp_path / "plain", "-o", tmp_path / "files")
-    said = fedbus("data", "import", tmp_path / "files", "-o", tmp_path / "back", "--model", tmp_path / "a")
+    said = fedbus("data", "import-json", tmp_path / "files", "-o", tmp_path / "back", "--model", tmp_path / "a")
     assert "match several of the model: crane (may mean crane (134) or crane (517))" in said
     assert labels_by_picture(tmp_path / "back") == expected
 

@@ -141,7 +141,7 @@ def test_a_table_becomes_vectors_that_belong_to_its_users(tmp_path: Path) -> Non
     assert abs(float(users.examples.mean())) < 1e-6
     assert load_dataset(out / "held_out").manifest.scaling == users.manifest.scaling is not None
     shown = run(
-        "partition", out / "users", "--scheme", "by-user", "--users", 3, "--images", 9, "-o", tmp_path / "p.json"
+        "partition", out / "users", "--scheme", "by-user", "--users", 3, "--examples", 9, "-o", tmp_path / "p.json"
     )
     assert shown.exit_code == 0, shown.exception
     shares = json.loads((tmp_path / "p.json").read_text())["users"]
@@ -227,7 +227,7 @@ def test_duplicates_prints_writes_and_moves(tmp_path: Path) -> None:
 
 def test_partition_prints_draws_and_writes_who_has_what(tmp_path: Path) -> None:
     chart, shares = tmp_path / "p.png", tmp_path / "p.json"
-    options = ("--users", 7, "--images", 30, "--scheme", "pathological:3", "--picture", chart, "--out", shares)
+    options = ("--users", 7, "--examples", 30, "--scheme", "pathological:3", "--picture", chart, "--out", shares)
     result = run("partition", USERS, *options)
     assert result.exit_code == 0, result.exception
     assert "user-006" in result.stdout
