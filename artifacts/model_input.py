@@ -21,7 +21,7 @@ from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_mani
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import check_name_lengths, make_unique
-from fedbus.data.encodings import read_text
+from fedbus.data.encodings import read_utf_8
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, as_size
 from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
@@ -181,7 +181,7 @@ def _channels(count: object) -> Any:
 
 def _read_object(path: Path) -> Mapping[str, Any]:
     try:
-        content = json.loads(read_text(path))
+        content = json.loads(read_utf_8(path))
     except (OSError, ValueError, RecursionError) as error:
         raise PreparationError(f"cannot read {path}: {error}", hint=_HINT) from error
     if not isinstance(content, dict):

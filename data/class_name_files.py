@@ -13,7 +13,7 @@ from pathlib import Path
 
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.class_names import check_name_lengths, make_unique
-from fedbus.data.encodings import read_limited_text
+from fedbus.data.encodings import decode, read_limited
 from fedbus.data.errors import ClassNamesError
 
 MAX_LINES = 20 * MAX_CLASSES
@@ -23,8 +23,9 @@ _HINT = "write one class name per line, or a JSON list, or a JSON object from in
 
 
 def read_filled_lines(path: Path) -> str:
-    """Return a file of classes without its empty lines. Raise as `read_limited_text` does, also for too many lines."""
-    lines = [line[0] for line in islice(_FILLED_LINE.finditer(read_limited_text(path)), MAX_LINES + 1)]
+    """Return a file of classes without its empty lines. Raise as `decode` does, and ValueError if it is too long."""
+    text = decode(read_limited(path)).text
+    lines = [line[0] for line in islice(_FILLED_LINE.finditer(text), MAX_LINES + 1)]
     if len(lines) > MAX_LINES:
         raise ValueError(f"it has more than {MAX_LINES:,} lines, and the maximum is {MAX_CLASSES:,} classes")
     return "\n".join(lines)

@@ -1,36 +1,29 @@
-"""Recognise and decode text files as people save them.
-
-Text may be Unicode with or without a byte order mark, or in the code page of western Windows.
-"""
+"""Turn bytes into text. The files of fedbus are UTF-8, and chardet finds the encoding of a person's table or text."""
 
 from __future__ import annotations
 
 import codecs
 import re
 from contextlib import suppress
-from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-_MARKS = (
-    # The mark of UTF-32 begins with that of UTF-16.
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
+ENCODINGS = ("ascii", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252")
+"""The encodings among which chardet chooses. With a second code page, it would misread short western files, and a new
+row could change how the others are read, and so a site's split."""
 _PEEK_BYTES = 4096
-"""Bytes that are enough to recognise a format, UTF-16 without a mark, and binary files."""
-_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f]")
-"""Control characters except those for line ends, tabs and colours."""
-_PEEKED_WORDS = 100
-"""Words with other letters than ASCII among which examples for a note are chosen."""
-_SHOWN_LENGTH = 40
-"""Maximum characters of examples in a note."""
+"""Bytes that are enough to recognise a format, and binary files."""
+_SHOWN_LENGTH = 20
+"""Most characters that a note quotes on each side of the first one beyond ASCII."""
 MAX_DESCRIPTION_BYTES = 64 << 20
 """Largest schema, and largest list of class names. A schema with 100,000 columns has about 25 MB."""
 ENCODING_HINT = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
 """Hint for a text in an unknown encoding."""
+_SAVE_AS_UTF_8 = "save the file as UTF-8 (in PowerShell, use `| Out-File -Encoding utf8`, because `>` writes UTF-16)"
+
+
+class NotTextError(UnicodeError):
+    """Bytes look like a binary file."""
 
 
 class Decoded(NamedTuple):
@@ -43,50 +36,111 @@ class Decoded(NamedTuple):
     note: str = ""
 
 
-def decode(content: bytes, encoding: str | None = None) -> Decoded:
-    """Decode a text: with `encoding` if it is given, else by its mark, as UTF-8, or as CP1252, which Windows writes.
+def decode_utf_8(content: bytes) -> str:
+    """Decode a token, TOML or another file in a format of fedbus. Raise UnicodeError, which never quotes the file."""
+    try:
+        return _plain(content.decode("utf-8"))
+    except UnicodeError as error:
+        raise UnicodeError(f"line {_line_of(error)} is not UTF-8; {_SAVE_AS_UTF_8}") from None
+
+
+def decode(content: bytes, encoding: str | None = None, *, choices: tuple[str, ...] = ENCODINGS) -> Decoded:
+    """Decode a person's table or text, in `encoding` if it is given, and else in the one of `choices` that fits.
 
     Raises UnicodeError if the bytes are no such text, and LookupError if there is no such encoding.
     """
-    if not encoding:
-        encoding = _marked_encoding(content) or _utf_16(content)
-    decoded = Decoded(content.decode(encoding)) if encoding else _unicode_or_windows(content)
-    text = decoded.text.removeprefix("\ufeff")
+    found = encoding or encoding_of(content, choices)
+    try:
+        text = _plain(content.decode(found))
+    except UnicodeDecodeError as error:
+        tried = "UTF-8 or CP1252" if found == "cp1252" and not encoding else found.upper()
+        raise UnicodeError(f"line {_line_of(error)} is not in the encoding {tried}") from None
+    if encoding or found.startswith("utf"):
+        return Decoded(text)
+    read_as = f"read as {found.upper()}, for example {_example(text)!r}"
+    return Decoded(text, f"is not UTF-8, so it was {read_as}; for another code page, use --encoding")
+
+
+def encoding_of(content: bytes, choices: tuple[str, ...] = ENCODINGS) -> str:
+    """Return the name of a text's encoding. Raise UnicodeError for damaged UTF-8, and NotTextError for binary files."""
+    encoding = _detect(content, choices)
+    if not encoding.startswith("utf"):
+        _refuse_damaged_utf_8(content)
+    return encoding
+
+
+def _detect(content: bytes, choices: tuple[str, ...] = ENCODINGS) -> str:
+    # Plain ASCII has no encoding to find. Without this shortcut, decoding a short text takes 30 times as long.
+    if content.isascii() and b"\0" not in content[:_PEEK_BYTES]:
+        return "utf-8"
+    # Imported here, because it takes a tenth of a second to load.
+    import chardet
+
+    found = chardet.detect(
+        content,
+        max_bytes=len(content),
+        include_encodings=choices,
+        # Latin-1 is then chosen only for bytes that CP1252 lacks.
+        prefer_superset="latin-1" in choices,
+        compat_names=False,
+    )["encoding"]
+    if found is None:
+        raise NotTextError("it looks like a binary file")
+    return "utf-8" if found in ("ascii", "utf-8-sig") else found
+
+
+def _refuse_damaged_utf_8(content: bytes) -> None:
+    """Raise UnicodeError if most letters beyond ASCII are UTF-8, because a code page would garble all of them."""
+    whole = content.decode("utf-8", "ignore")
+    whole_letters = len(whole) - len(whole.encode("ascii", "ignore"))
+    damaged_letters = len(content.decode("utf-8", "replace")) - len(whole)
+    if whole_letters > damaged_letters or content.startswith(codecs.BOM_UTF8):
+        try:
+            content.decode("utf-8")
+        except UnicodeDecodeError as error:
+            place = f"line {_line_of(error)}"
+            raise UnicodeError(f"it is UTF-8, but {place} has a damaged character or another encoding") from None
+
+
+def _plain(text: str) -> str:
+    """Return a text without a byte order mark, and with line feeds as line ends. Raise NotTextError if it has NUL."""
     if "\0" in text[:_PEEK_BYTES]:
-        raise UnicodeError("it has NUL characters, as binary files do")
-    if "\r" in text:
-        text = text.replace("\r\n", "\n").replace("\r", "\n")
-    return Decoded(text, decoded.note)
+        raise NotTextError("it has NUL characters, as binary files do")
+    text = text.removeprefix("\ufeff")
+    return text.replace("\r\n", "\n").replace("\r", "\n") if "\r" in text else text
 
 
-def encoding_of(content: bytes) -> str:
-    """Return the name of the encoding in which `decode` reads a text."""
-    return _marked_encoding(content) or _utf_16(content) or ("utf-8" if _is_mostly_utf_8(content) else "cp1252")
+def _line_of(error: UnicodeError) -> int:
+    """Return the number of the first line that could not be decoded."""
+    return error.object.count(b"\n", 0, error.start) + 1 if isinstance(error, UnicodeDecodeError) else 1
 
 
-def _is_mostly_utf_8(content: bytes) -> bool:
-    """Return whether the characters beyond ASCII, if there are any, are mostly undamaged in UTF-8."""
-    with suppress(UnicodeDecodeError):
-        return content.isascii() or bool(content.decode("utf-8"))
-    repaired = content.decode("utf-8", "replace")
-    return len(re.findall(r"[^\x00-\x7f\ufffd]", repaired)) > repaired.count("\ufffd")
+def _example(text: str) -> str:
+    """Return the word with the first character beyond ASCII, which shows the user whether the code page is right."""
+    first = re.search(r"[^\x00-\x7f]", text)
+    at = first.start() if first else 0
+    before = re.split(r"\W", text[max(0, at - _SHOWN_LENGTH) : at])[-1]
+    after = re.split(r"\W", text[at + 1 : at + _SHOWN_LENGTH])[0]
+    return before + text[at : at + 1] + after
+
+
+def read_utf_8(path: Path) -> str:
+    """Return the text of a file in a format of fedbus. Raise OSError, or UnicodeError if it is not UTF-8."""
+    return decode_utf_8(path.read_bytes())
 
 
 def read_text(path: Path) -> str:
-    """Return the text of a file that a person may have written or edited, as `decode` reads it.
-
-    Raises OSError if the file cannot be read, and UnicodeError if it does not contain text.
-    """
+    """Return the text of a person's file, as `decode` reads it. Raise OSError, or UnicodeError if it has no text."""
     return decode(path.read_bytes()).text
 
 
-def read_limited_text(path: Path) -> str:
-    """Return the text of a schema or a list of names. Raise as `read_text` does, and ValueError if it is too large."""
+def read_limited(path: Path) -> bytes:
+    """Return the bytes of a schema or a list of names. Raise OSError, or ValueError if it is too large."""
     with path.open("rb") as stream:
         content = stream.read(MAX_DESCRIPTION_BYTES + 1)
     if len(content) > MAX_DESCRIPTION_BYTES:
         raise ValueError(f"it has more than {MAX_DESCRIPTION_BYTES >> 20} MiB, the maximum for such a file")
-    return decode(content).text
+    return content
 
 
 def read_short_text(path: Path, most_bytes: int) -> str:
@@ -97,61 +151,22 @@ def read_short_text(path: Path, most_bytes: int) -> str:
     return ""
 
 
-def _marked_encoding(content: bytes) -> str | None:
-    return next((name for mark, name in _MARKS if content.startswith(mark)), None)
-
-
-def _unicode_or_windows(content: bytes) -> Decoded:
-    """Decode as UTF-8, also if a minority of the characters beyond ASCII are damaged, and otherwise as CP1252."""
-    with suppress(UnicodeDecodeError):
-        return Decoded(content.decode("utf-8"))
-    if _is_mostly_utf_8(content):
-        repaired = content.decode("utf-8", "replace")
-        damaged = repaired.count("\ufffd")
-        return Decoded(repaired, f"is UTF-8 with {damaged} damaged characters, which were replaced by '\ufffd'")
-    text = content.decode("cp1252")
-    if _CONTROL_CHARACTER.search(text, 0, _PEEK_BYTES):
-        raise UnicodeError("it has control characters, as binary files do")
-    # The note quotes words and signs beyond ASCII, so that the user can see whether they were decoded correctly.
-    found = islice(re.finditer(r"\w*[^\W\x00-\x7f]\w*|[^\w\x00-\x7f]", text), _PEEKED_WORDS)
-    # Letters show best whether the code page is right.
-    words = sorted(dict.fromkeys(word[0] for word in found), key=lambda word: not word.isalnum())
-    examples = " ".join(words[:3])[:_SHOWN_LENGTH]
-    return Decoded(
-        text, f"is not UTF-8, so it was read as CP1252, for example {examples!r}; for another code page, use --encoding"
-    )
-
-
-def _utf_16(content: bytes) -> str | None:
-    """Return the name of the codec if the bytes look like UTF-16 without a mark, or else None."""
-    start = content[:_PEEK_BYTES]
-    even = start[::2].count(0)
-    odd = start[1::2].count(0)
-    # In UTF-16, one of the two bytes of a western character is 0. At least half of the characters must be western,
-    # which makes a quarter of the bytes 0. Binary files have many zeros too, but at both even and odd positions.
-    has_many_zeros = max(even, odd) * 4 >= len(start)
-    is_one_sided = min(even, odd) * 4 <= max(even, odd)
-    if not (start and has_many_zeros and is_one_sided):
-        return None
-    return "utf-16-le" if odd > even else "utf-16-be"
-
-
 def read_beginning(path: Path) -> bytes:
     """Return the first bytes of a file, enough to detect its format."""
     with path.open("rb") as stream:
         return stream.read(_PEEK_BYTES)
 
 
+def preview(start: bytes) -> str:
+    """Return the beginning of a text, which may end within a character, to judge its format. A binary file gives ""."""
+    with suppress(NotTextError):
+        return _plain(start.decode(_detect(start), "replace"))
+    return ""
+
+
 def is_text(path: Path) -> bool:
-    """Return whether a file is not empty and begins with text in an encoding that can be recognised."""
-    if not path.is_file():
+    """Return whether a file is not empty and begins with text."""
+    with suppress(OSError, ValueError):
         # Reading a pipe could block forever.
-        return False
-    try:
-        return bool(decode(read_beginning(path)).text)
-    except UnicodeDecodeError as error:
-        # The beginning may end between the two halves of a surrogate pair.
-        is_cut = error.encoding.startswith("utf-16") and error.start == _PEEK_BYTES - 2
-        return is_cut and "\0" not in error.object[: error.start].decode(error.encoding)
-    except OSError, ValueError:
-        return False
+        return path.is_file() and bool(preview(read_beginning(path)))
+    return False

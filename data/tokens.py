@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.encodings import read_text
+from fedbus.data.encodings import read_utf_8
 from fedbus.data.errors import SourceMissingError, TextError, importing
 from fedbus.data.model_code import NEEDS_OWN_CODE, is_refused_code
 
@@ -82,7 +82,7 @@ def open_tokenizer(source: Path | None = None) -> Tokenizer:
             file = _download_tokenizer(source.as_posix())
         elif not file.exists() and any((source / name).is_file() for name in VOCABULARIES):
             file = convert_tokenizer(str(source))
-        loaded = tokenizers.Tokenizer.from_str(read_text(file))
+        loaded = tokenizers.Tokenizer.from_str(read_utf_8(file))
     except SourceMissingError:
         raise
     except Exception as error:

@@ -21,7 +21,7 @@ from fedbus.agents.core.schemas.run_config import DEFAULT_LABEL_MODEL
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings, is_openai
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.encodings import read_text
+from fedbus.data.encodings import read_utf_8
 from fedbus.data.toml_text import parse_toml
 
 _DATED = re.compile(r"-\d{4}-\d{2}-\d{2}$")
@@ -163,7 +163,7 @@ def read_models(path: Path | None = None) -> ModelTable:
     if path is None:
         return shipped
     try:
-        added = _table(read_text(path))
+        added = _table(read_utf_8(path))
     except ValidationError as error:
         raise _unusable(path, describe_error(error)) from None
     except (OSError, ValueError) as error:

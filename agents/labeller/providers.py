@@ -32,7 +32,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.values import Ref
-from fedbus.data.encodings import read_text
+from fedbus.data.encodings import read_utf_8
 
 LabelUser = Callable[[UserShard], Coroutine[Any, Any, UserLabels]]
 LoadImages = Callable[[Ref], Awaitable[NDArray[np.uint8]]]
@@ -160,9 +160,9 @@ def read_recorded(path: Path | None) -> RecordedLabels:
     if path is None:
         raise LabelsFileError("no file of recorded labels is given", hint="set FEDBUS_LABELS_FILE to its path")
     try:
-        return RecordedLabels(read_text(path).encode(), str(path))
-    except UnicodeError:
-        raise LabelsFileError(f"{path} is not JSON") from None
+        return RecordedLabels(read_utf_8(path).encode(), str(path))
+    except UnicodeError as error:
+        raise LabelsFileError(f"{path} is not JSON: {error}") from None
     except OSError as error:
         raise LabelsFileError(f"{path} cannot be read: {error.strerror}", hint="check FEDBUS_LABELS_FILE") from None
 

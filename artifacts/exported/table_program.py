@@ -20,6 +20,7 @@ import numpy as np
 from fedbus.bus.escapes import escaped_lines
 from fedbus.bus.process.usage_reports import ONNXRUNTIME, code_without_reports
 from fedbus.data.dataset import SCHEMA_NAME
+from fedbus.data.encodings import ENCODINGS
 from fedbus.data.tables.marks import BOUND_SIGN, MISSING_MARKS, NO_CELLS, YES_CELLS
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, TableSchema, YesNoColumn
 
@@ -30,14 +31,13 @@ _GROUPS = r"(?:\d\d,)*\d{3}(?!\d)"
 _FAR = 20
 """Factor by which a number must miss the range of the training before the program warns. This catches a misread
 separator: 9.755 means 9755 in German notation."""
-_DECODING_CODE = rf"""with open("{ROWS}", "rb") as file:
+_DECODING_CODE = f"""with open("{ROWS}", "rb") as file:
     content = file.read()
-is_utf_16 = content.startswith((b"\xff\xfe", b"\xfe\xff"))
-try:
-    text = content.decode("utf-16" if is_utf_16 else "utf-8-sig")
-except UnicodeDecodeError:
+choices = {list(ENCODINGS)}
+found = chardet.detect(content, max_bytes=len(content) + 1, include_encodings=choices, compat_names=False)
+if found["encoding"] == "cp1252" and not content.isascii():
     print("{ROWS} is not UTF-8, so it is read as CP1252; if letters are wrong, save it as UTF-8", file=sys.stderr)
-    text = content.decode("cp1252", errors="replace")"""
+text = content.decode(found["encoding"] or "utf-8", errors="replace")"""
 """The lines that read the rows into `text`. Western versions of Excel write CP1252, and Windows PowerShell UTF-16."""
 
 
@@ -62,7 +62,7 @@ def table_usage(schema: TableSchema, output: str, *, keeps_missing: bool = False
             [n, values]. It is empty if the export has no ONNX file.
         keeps_missing: whether a missing number becomes NaN, instead of the schema's imputed value.
     """
-    packages = ["numpy"]
+    packages = ["chardet", "numpy"]
     if output:
         packages.append("onnxruntime")
     if _has(schema, DateColumn):
@@ -71,13 +71,14 @@ def table_usage(schema: TableSchema, output: str, *, keeps_missing: bool = False
     if output:
         program = f"{code_without_reports(ONNXRUNTIME)}\n{program}"
     result = "prints the predictions" if output else "makes the array `examples`, which is not standardised yet"
+    needed = f"{', '.join(packages[:-1])} and {packages[-1]}"
     return f"""## Use it
 
 Go to this folder, and save new rows as `{ROWS}`, with the columns of the original table in any order:
 
 {_fenced("csv", _example_csv(schema))}{_escapes_note(schema)}
 
-This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {" and ".join(packages)}:
+This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {needed}:
 
 {_fenced("python", program)}"""
 

@@ -32,7 +32,7 @@ from tqdm.std import tqdm
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.missing_packages import missing_package_error, timm_advice
 from fedbus.artifacts.progress import Stage, StageReporter, repeating
-from fedbus.data.encodings import read_text
+from fedbus.data.encodings import read_utf_8
 from fedbus.data.hub_cache import drop_damaged
 from fedbus.data.model_code import NEEDS_OWN_CODE, is_refused_code
 from fedbus.data.tokens import TOKENIZER_NAME, VOCABULARIES, convert_tokenizer
@@ -260,7 +260,7 @@ def read_json(source: str, path: Path | None) -> dict[str, Any]:
     if path is None:
         return {}
     try:
-        content = json.loads(read_text(path))
+        content = json.loads(read_utf_8(path))
     except (ValueError, RecursionError) as error:
         raise ExportError(f"{path.name} of {source!r} is not JSON: {error}") from error
     if not isinstance(content, dict):
@@ -339,7 +339,7 @@ def fetch_licence(source: str) -> str:
     import yaml  # type: ignore[import-untyped]
 
     card = fetch_file(source, "README.md")
-    front = re.match(r"\s*---\s*\n(.*?)\n---", read_text(card), re.DOTALL) if card else None
+    front = re.match(r"\s*---\s*\n(.*?)\n---", card.read_text("utf-8-sig", "replace"), re.DOTALL) if card else None
     try:
         facts = yaml.load(front[1], yaml.BaseLoader) if front else None
     except yaml.YAMLError, RecursionError:

@@ -9,6 +9,7 @@ SITE_DISTRIBUTION = "fedbus-site"
 
 SITE_PACKAGES = (
     "certifi",
+    "chardet",
     "cryptography",
     "httpx2",
     "numpy",

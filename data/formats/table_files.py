@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Literal
 
 from fedbus.data.compression import READ_ERRORS, read_unpacked, unpacked_name
-from fedbus.data.encodings import decode, read_beginning
+from fedbus.data.encodings import ENCODING_HINT, decode, preview, read_beginning
 from fedbus.data.errors import TableError, reading
 from fedbus.data.formats.arff import is_arff, read_arff
 from fedbus.data.formats.arrays import array_format, read_arrays
@@ -116,13 +116,12 @@ def verdict_on(path: Path) -> Verdict:
         return "table"
     try:
         start = read_unpacked(path, _PEEK_BYTES)
-        if len(start) == _PEEK_BYTES:
-            # The last line may be incomplete. The cut is at an even position, as characters of UTF-16 have two bytes.
-            end = start.rfind(b"\n")
-            start = start[: end - end % 2]
-        text = decode(start).text
-    except (*READ_ERRORS, UnicodeError):
+    except READ_ERRORS:
         return "text"
+    text = preview(start)
+    if len(start) == _PEEK_BYTES:
+        # The last line may be incomplete.
+        text = text.rsplit("\n", 1)[0]
     if is_arff(text) or _RECORDS.match(text) or _FASTTEXT.match(text):
         return "table"
     text, _ = without_comments(text)
@@ -147,7 +146,7 @@ def read_content(path: Path) -> bytes:
 
 def _read_text_table(path: Path, encoding: str | None, *, typed: bool) -> Table:
     """Read the table of a text file. Raise TableError if the file cannot be read, is too large or has no table."""
-    with reading(path, TableError, UnicodeError, LookupError, hint="name its encoding, such as --encoding cp1250"):
+    with reading(path, TableError, UnicodeError, LookupError, hint=ENCODING_HINT):
         text, note = decode(read_content(path), encoding)
     table = _table_of_text(path, text, typed=typed)
     return table.noting(f"{path.name} {note}") if note else table

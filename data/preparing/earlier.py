@@ -9,7 +9,7 @@ from pydantic import ValidationError
 
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_manifest
-from fedbus.data.encodings import read_limited_text
+from fedbus.data.encodings import decode_utf_8, read_limited
 from fedbus.data.errors import PreparationError
 from fedbus.data.schema_text import parse_table_schema
 from fedbus.data.tables.imputed_values import with_gaps
@@ -49,7 +49,7 @@ def read_earlier(path: Path) -> EarlierDataset:
 def _read_schema_file(path: Path) -> EarlierDataset:
     """Read a schema, which takes precedence over the copy in the manifest beside it."""
     try:
-        schema = parse_table_schema(read_limited_text(path))
+        schema = parse_table_schema(decode_utf_8(read_limited(path)))
     except ValueError as error:
         reason = describe_error(error) if isinstance(error, ValidationError) else error
         hint = "correct it, or prepare the data again"

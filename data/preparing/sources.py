@@ -8,7 +8,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.data.encodings import ENCODING_HINT, is_text, read_beginning
+from fedbus.data.encodings import is_text, read_beginning
 from fedbus.data.errors import PreparationError
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.arrays import array_format
@@ -244,6 +244,4 @@ def _unsupported_error(source: Path) -> PreparationError:
         return PreparationError(f"{source} has only value labels", hint="name the .sas7bdat file beside it")
     if start.startswith(_ARCHIVE_STARTS):
         return PreparationError(f"{source} is an archive", hint="unpack it, and prepare the file or folder in it")
-    if b"\0" not in start:
-        return PreparationError(f"{source} is not text in a known encoding", hint=ENCODING_HINT)
     return PreparationError(f"{source} has an unsupported format", hint=f"{hint}; or see {OTHER_DATA}")

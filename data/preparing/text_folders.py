@@ -13,7 +13,16 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from fedbus.data.encodings import ENCODING_HINT, Decoded, decode, is_text, read_beginning
+from fedbus.data.encodings import (
+    ENCODING_HINT,
+    ENCODINGS,
+    Decoded,
+    NotTextError,
+    decode,
+    is_text,
+    preview,
+    read_beginning,
+)
 from fedbus.data.errors import PreparationError, QuestionError, TextError, reading
 from fedbus.data.formats.chats import is_chat
 from fedbus.data.formats.part_names import WHOLE
@@ -124,7 +133,7 @@ def _is_prose(path: Path) -> bool:
     """Return whether a text file is neither source code, nor a table, nor a chat."""
     if not _PROSE_ENDING.fullmatch(path.suffix) or verdict_on(path) != "text":
         return False
-    return not is_chat(read_beginning(path).decode(errors="replace"))
+    return not is_chat(preview(read_beginning(path)))
 
 
 def _read_files(
@@ -166,11 +175,9 @@ def read_text_file(path: Path, encoding: str | None) -> Decoded | None:
     with reading(path, TextError, OSError, UnicodeError, LookupError, hint=ENCODING_HINT):
         content = path.read_bytes()
         try:
-            return decode(content, encoding)
-        except UnicodeError:
-            if b"\0" in content:
+            # Old mails have bytes that CP1252 lacks.
+            return decode(content, encoding, choices=(*ENCODINGS, "latin-1"))
+        except UnicodeError as error:
+            if isinstance(error, NotTextError) or b"\0" in content:
                 return None
-            if encoding:
-                raise
-            # Old mails have control characters, and bytes that CP1252 lacks.
-            return decode(content, "latin-1")._replace(note="was read as Latin-1; to change this, use --encoding")
+            raise

@@ -19,7 +19,7 @@ from pydantic import ValidationError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_CLASSES
 from fedbus.data.dataset import DatasetManifest, load_dataset
-from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_limited_text, read_short_text
+from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, decode_utf_8, read_limited, read_short_text
 from fedbus.data.errors import PreparationError, reading
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.schema_text import parse_schema
@@ -62,7 +62,7 @@ def read_schema(path: Path) -> tuple[DatasetManifest, ExampleSchema | None]:
     Raises PreparationError if the file cannot be read or is invalid.
     """
     with reading(path, PreparationError, OSError, ValueError, hint=_HINT):
-        text = read_limited_text(path)
+        text = decode_utf_8(read_limited(path))
     try:
         schema = parse_schema(text)
         if isinstance(schema, ExampleSchema):

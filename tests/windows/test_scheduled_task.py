@@ -31,7 +31,7 @@ async def test_the_task_restarts_a_revoked_site_and_then_gives_up(windows: Windo
     folder = federation.folder / "our site"
     folder.mkdir()
     (folder / ".venv").symlink_to(windows.venv)
-    (folder / "token.txt").write_text(federation.tokens["bern"] + "\r\n", "utf-16")
+    (folder / "token.txt").write_text(federation.tokens["bern"] + "\r\n", "utf-8-sig")
     script = folder / PureWindowsPath(command).name
     text = (services / script.name).read_bytes().decode("ascii")
     changes = {

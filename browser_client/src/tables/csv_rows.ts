@@ -31,7 +31,9 @@ const HEADER_ROWS = 20;
 /** Return the usable rows of a file. `name` is the name of the file, for messages. */
 export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): CsvRows {
   const { columns, label } = schema;
-  const lines = Papa.parse<string[]>(decodeFile(bytes)).data.map((row) => row.map(normalised));
+  const text = decodeFile(bytes);
+  if (text === null) return { rows: [], problem: `${name} is not UTF-8. In Excel, save it as “CSV UTF-8”.` };
+  const lines = Papa.parse<string[]>(text).data.map((row) => row.map(normalised));
   const names = columns.map((column) => column.name);
   const hasAllColumns = (row: readonly string[]): boolean => names.every((column) => positionOf(column, row) >= 0);
   const headerIndex = lines.slice(0, HEADER_ROWS).findIndex(hasAllColumns);

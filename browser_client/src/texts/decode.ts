@@ -1,13 +1,12 @@
-/** Reads the text files that a person adds to the dashboard, in the encodings in which programs usually save them. */
+/** Reads the text files that a person adds to the dashboard. They must be UTF-8: a wrong guess would go unnoticed. */
 
-/** Decode a text file: UTF-16 with a mark at its beginning, UTF-8, or else the code page of Windows. */
-export function decodeFile(bytes: Uint8Array): string {
-  const [first, second] = bytes;
-  if (first === 0xff && second === 0xfe) return new TextDecoder('utf-16le').decode(bytes);
-  if (first === 0xfe && second === 0xff) return new TextDecoder('utf-16be').decode(bytes);
+/** Return the text of a file, or null if it is not UTF-8. */
+export function decodeFile(bytes: Uint8Array): string | null {
+  // UTF-16 without a byte order mark can be valid UTF-8, but has zeros.
+  if (bytes.includes(0)) return null;
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
   } catch {
-    return new TextDecoder('windows-1252').decode(bytes);
+    return null;
   }
 }

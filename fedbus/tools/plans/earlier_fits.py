@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from fedbus.data.encodings import read_limited_text
+from fedbus.data.encodings import decode, read_limited
 from fedbus.data.wording import quoted
 from fedbus.statistics.studies.expressions import columns_of
 from fedbus.statistics.studies.models.design import INTERCEPT
@@ -59,7 +59,7 @@ def _read_rows(path: Path) -> list[Row]:
     try:
         if not path.is_file():
             raise MistakeError(f"there is no file {path}; a relative path begins in the plan's folder")
-        lines = filter(None, csv.reader(io.StringIO(read_limited_text(path))))
+        lines = filter(None, csv.reader(io.StringIO(decode(read_limited(path)).text)))
         header = next(lines, [])
         cells = [[_SPREADSHEET_GUARD.sub("", cell) for cell in line] for line in lines]
     except (OSError, ValueError, csv.Error) as error:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from fedbus.data.encodings import decode
+from fedbus.data.encodings import decode_utf_8
 from fedbus.data.sites.summary import Summary
 from fedbus.data.toml_text import parse_toml
 from fedbus.data.wording import Note, listed
@@ -103,7 +103,7 @@ def _read_file(path: Path) -> tuple[str, dict[str, Any]]:
         if len(content) > MAX_PLAN_BYTES:
             raise PlanError(f"{path} has more than {MAX_PLAN_BYTES >> 10} KiB", hint="divide it into several plans")
         # Text from a web page or an e-mail can have no-break spaces around its keys, where TOML forbids them.
-        source = _BLANKS_AROUND_KEY.sub(lambda blanks: blanks[0].replace("\xa0", " "), decode(content).text)
+        source = _BLANKS_AROUND_KEY.sub(lambda blanks: blanks[0].replace("\xa0", " "), decode_utf_8(content))
         return source, parse_toml(source)
     except OSError as error:
         raise PlanError(f"{path} cannot be read: {error.strerror or error}") from None

@@ -132,7 +132,7 @@ def read_sheet(path: Path, content: bytes, photos: int) -> Sheet:
     try:
         text = decode(content).text
     except UnicodeError as error:
-        raise LabelListError(f"{path} is not a text file", hint=_AGAIN) from error
+        raise LabelListError(f"{path} is not a text file: {error}", hint=_AGAIN) from error
     if not text.strip():
         return Sheet()
     if text.count("\n") > photos + MAX_EMPTY_ROWS or _has_more_rows(text, photos + MAX_FURTHER_ROWS):

@@ -10,7 +10,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
-from fedbus.data.encodings import read_text
+from fedbus.data.encodings import preview, read_beginning, read_text
 from fedbus.data.formats.table_files import MAX_BYTES
 from fedbus.data.tables.column_arrays import as_column
 from fedbus.data.tables.table import Table
@@ -34,7 +34,6 @@ _CHANGES = {
 }
 """Events in FLASH's traces that decide whether a phone may train: it must be locked, charging and in a WiFi."""
 _Period = tuple[float, float]
-_BOM_AND_SPACES = b"\xef\xbb\xbf\xff\xfe \r\n\t"
 
 
 def read_json_devices(path: Path) -> Table | None:
@@ -76,13 +75,10 @@ def read_json_devices(path: Path) -> Table | None:
 
 
 def _may_be_json(path: Path) -> bool:
-    """Return whether a file is not too large, and begins like an object or a list, also in UTF-16."""
+    """Return whether a file is not too large, and begins like an object or a list."""
     if not path.is_file() or path.stat().st_size > MAX_BYTES:
         return False
-    with path.open("rb") as stream:
-        start = stream.read(64)
-    characters = start.replace(b"\0", b"").lstrip(_BOM_AND_SPACES)
-    return characters.startswith((b"{", b"["))
+    return preview(read_beginning(path)).lstrip().startswith(("{", "["))
 
 
 def _rows(path: Path, number: int, name: str | None, record: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

@@ -1,4 +1,4 @@
-"""Files that people write are read in every encoding that Windows saves, and names print on any terminal."""
+"""Files that Windows saves are read, or refused with the fix, and names print on any terminal."""
 
 import os
 import subprocess
@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from fedbus.agents.labeller.label_file import read_raw_labels
+from fedbus.bus.errors import FedbusError
 from fedbus.data.class_name_files import read_class_names
 from fedbus.tools.run_control.run_file import read_toml
 
@@ -15,7 +16,6 @@ from fedbus.tools.run_control.run_file import read_toml
 @pytest.mark.parametrize(
     ("read", "text", "expected"),
     [
-        (read_toml, '# für mich\nusers = 3\nname = "Käse"\n', {"users": 3, "name": "Käse"}),
         (read_class_names, "Käse\nBrot\n", ("Käse", "Brot")),
         (read_raw_labels, '{\n"a.png": "Käse"}\n', {"a.png": "Käse"}),
     ],
@@ -23,6 +23,16 @@ from fedbus.tools.run_control.run_file import read_toml
 def test_a_file_has_the_same_content_in_each_encoding(read, text, expected, encoding, tmp_path):
     (tmp_path / "file").write_text(text, encoding=encoding, newline="\r\n")
     assert read(tmp_path / "file") == expected
+
+
+def test_a_run_file_must_be_utf_8(tmp_path):
+    file, text = tmp_path / "run.toml", 'users = 3\nname = "Käse"\n'
+    file.write_text(text, encoding="utf-8-sig", newline="\r\n")
+    assert read_toml(file) == {"users": 3, "name": "Käse"}
+    for encoding, line in (("utf-16", 1), ("cp1252", 2)):
+        file.write_text(text, encoding=encoding)
+        with pytest.raises(FedbusError, match=f"line {line} is not UTF-8; save the file as UTF-8"):
+            read_toml(file)
 
 
 def test_a_terminal_with_ascii_only_gets_escapes(tmp_path):

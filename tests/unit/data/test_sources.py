@@ -108,14 +108,13 @@ def test_an_option_that_does_not_apply_to_the_source_is_rejected(tmp_path: Path)
 def test_the_error_for_an_unsupported_source_has_a_specific_reason(tmp_path: Path) -> None:
     save(picture(1), tmp_path / "one.png")
     (tmp_path / "folder").mkdir()
-    for name, content in {"empty.txt": b"", "odd.txt": b"\x81K\xe4se", "program": b"\x7fELF\0"}.items():
+    for name, content in {"empty.txt": b"", "program": b"\x7fELF\0"}.items():
         (tmp_path / name).write_bytes(content)
     for name, reason, advice in (
         ("none", "does not exist", "a folder of images, a table"),
         ("folder", "has no files", "a folder of images, a table"),
         ("empty.txt", "is empty", "a folder of images, a table"),
         ("one.png", "is a single image", "use the folder"),
-        ("odd.txt", "is not text in a known encoding", "--encoding cp1250"),
         ("program", "has an unsupported format", "a folder of images, a table"),
     ):
         with pytest.raises(PreparationError, match=f"{name} {reason}") as caught:

@@ -156,7 +156,7 @@ def test_texts_are_read_in_other_encodings_than_utf_8(tmp_path: Path) -> None:
         assert is_text(tmp_path / name)
     assert read_texts(tmp_path, note=notes.append) == {"a.txt": "„Käse“ – 5 €", "b.txt": "Käse", "c.txt": "Käse\n"}
     assert len(notes) == 1
-    assert "a.txt is not UTF-8, so it was read as CP1252, for example 'Käse" in notes[0]
+    assert "a.txt is not UTF-8, so it was read as CP1252, for example '„Käse'" in notes[0]
     (tmp_path / "a.txt").write_bytes("Łódź".encode("cp1250"))
     assert read_texts(tmp_path / "a.txt", encoding="cp1250") == {"a.txt": "Łódź"}
 

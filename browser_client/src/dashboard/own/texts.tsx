@@ -80,19 +80,25 @@ export function OwnTexts({
   );
 }
 
-/** Add each line of the files as a text, and name the files that are empty. */
+/** Add each line of the files as a text, and name the files that are empty or in another encoding. */
 async function addLines(list: OwnList<string>, files: readonly File[]): Promise<void> {
   const texts = await Promise.all(files.map(linesOf));
-  const empty = files.filter((_, index) => texts[index]!.length === 0).map((file) => file.name);
-  await list.add(
-    texts.flat().map((item) => ({ item, label: null })),
+  const empty = files.filter((_, index) => texts[index]?.length === 0).map((file) => file.name);
+  const unread = files.filter((_, index) => texts[index] === null).map((file) => file.name);
+  const problems = [
     empty.length === 0 ? '' : `These files have no text: ${empty.join(', ')}.`,
+    unread.length === 0 ? '' : `These files are not UTF-8: ${unread.join(', ')}. Save them as UTF-8 in an editor.`,
+  ];
+  await list.add(
+    texts.flatMap((lines) => lines ?? []).map((item) => ({ item, label: null })),
+    problems.join(' ').trim(),
   );
 }
 
-/** Return the lines of a file that are not blank. */
-async function linesOf(file: File): Promise<string[]> {
+/** Return the lines of a file that are not blank, or null if it is not UTF-8. */
+async function linesOf(file: File): Promise<string[] | null> {
   const content = decodeFile(new Uint8Array(await file.arrayBuffer()));
+  if (content === null) return null;
   const lines = content.split(/\r?\n/).map((line) => line.trim());
   return lines.filter((line) => line !== '');
 }

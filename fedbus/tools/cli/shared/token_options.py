@@ -15,12 +15,12 @@ from typing import Annotated, Any
 import typer
 from typer.main import get_command
 
-from fedbus.data.encodings import decode
+from fedbus.data.encodings import decode_utf_8
 
 MAX_TOKEN_BYTES = 256
 """Longest token that the gateway reads."""
 MAX_FILE_BYTES = 4096
-"""Largest file with a token. This leaves room for UTF-16, blanks and empty lines."""
+"""Largest file with a token. This leaves room for blanks and empty lines."""
 _HEADING = "Researchers"
 given_login: ContextVar[tuple[str, str]] = ContextVar("given_login", default=("", ""))
 """The gateway and the token that a researcher has given to the running command as options."""
@@ -93,13 +93,13 @@ def _token_option(command: Any) -> Any:
 
 
 def _read_token(path: Path, context: Any) -> str:
-    """Return the token in a file, which may come from Notepad or PowerShell. No error quotes the file's content."""
+    """Return the token in a file. No error quotes the file's content."""
     with path.open("rb") as file:
         content = file.read(MAX_FILE_BYTES + 1)
     try:
-        token = decode(content).text.strip()
-    except UnicodeError:
-        token = ""
+        token = decode_utf_8(content).strip()
+    except UnicodeError as error:
+        raise typer.BadParameter(f"cannot read {path}: {error}", context) from None
     # The echo of cmd.exe also writes the quotes around its text.
     if token.startswith('"fb_'):
         token = token.strip('"')

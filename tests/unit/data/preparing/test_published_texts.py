@@ -52,7 +52,7 @@ def test_mails_without_an_ending_in_old_encodings_are_classified(tmp_path: Path)
     files = {**folders("sci.med", "rec.autos", "misc", ending=""), "sci.med/77": b"K\xe4se \x81", "sci.med/78": b""}
     (texts,), notes = read(written(tmp_path, files), without=["misc"])
     assert ("Käse \x81", "sci.med") in pairs(texts)
-    assert "sci.med/77 was read as Latin-1" in notes
+    assert "sci.med/77 is not UTF-8, so it was read as ISO8859-1" in notes
     (examples,) = examples_of(texts, SourceOptions())
     assert (len(examples), examples.classes) == (41, ("rec.autos", "sci.med"))
 

@@ -66,10 +66,10 @@ def test_mistake_in_the_file_is_refused_with_advice(analyst, text, advice):
     assert advice in analyst.mistakes(text)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
-def test_plan_from_windows_is_the_same(analyst, encoding):
+def test_plan_from_windows_is_the_same(analyst):
     text = "[baseline]\ncolumns = ['größe', 'body mass']\n"
-    assert analyst.read(text.replace("\n", "\r\n").replace("= ", "=\xa0").encode(encoding)) == analyst.read(text)
+    assert analyst.read(text.replace("\n", "\r\n").replace("= ", "=\xa0").encode("utf-8-sig")) == analyst.read(text)
+    assert "line 2 is not UTF-8" in analyst.mistakes(text.encode("cp1252"))
 
 
 def test_declared_plan_needs_no_summary_and_asks_only_for_used_columns(tmp_path):

@@ -320,7 +320,7 @@ def test_summaries_are_not_trusted() -> None:
 def test_an_edited_schema_keeps_the_common_scaling() -> None:
     agree(lyon := site("lyon", patients()), site("oslo", patients(2)))
     before, schema = read_examples(lyon, code_run())[0].examples, json.loads(SCHEMA.read_text())
-    SCHEMA.write_text(json.dumps(schema | {"columns": schema["columns"][1:]}), encoding="utf-16")
+    SCHEMA.write_text(json.dumps(schema | {"columns": schema["columns"][1:]}), encoding="utf-8-sig")
     np.testing.assert_array_equal(read_examples(lyon, code_run())[0].examples, before[:, 1:])
     schema["columns"][0]["name"] = "Age"
     SCHEMA.write_text(json.dumps(schema))

@@ -25,10 +25,17 @@ def read(content: bytes, folder: Path):
     return CliRunner().invoke(app, ["--token-file", str(folder / "token")])
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("form", ["{}", "\r\n {} \r\n\r\n", '"{}" \r\n'])
 def test_a_token_is_read_as_windows_writes_it(encoding: str, form: str, tmp_path: Path) -> None:
     assert read(form.format(TOKEN).encode(encoding), tmp_path).output == TOKEN
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le"])
+def test_utf_16_is_refused_with_the_fix(encoding: str, tmp_path: Path) -> None:
+    result = read(TOKEN.encode(encoding), tmp_path)
+    assert result.exit_code == 2
+    assert "Out-File" in result.output
 
 
 def test_a_file_can_have_the_largest_size(tmp_path: Path) -> None:
