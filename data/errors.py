@@ -86,7 +86,7 @@ class OtherFormatError(TableError):
 
 
 class TextError(FedbusError):
-    """A text is not UTF-8 or shorter than one example, a tokenizer is not a `tokenizer.json`, or `--user-pattern`
+    """A text is unreadable or shorter than one example, a tokenizer is not a `tokenizer.json`, or `--user-pattern`
     matches no line.
 
     If each name is alone on its line, the pattern must match the whole line. For short texts, use a smaller `--tokens`.

@@ -159,7 +159,7 @@ def test_the_names_of_columns_are_found(content: str, names: list[str], tmp_path
         ("a,label\n3,5,x\n2,0,y\n", r"row 2: 3 fields.* 2;.*'x'"),
         ('a,label\n1,2\n"1,2\n3,"4"\n', r"row 3: .*quote.*not closed"),
         (b"a,label\n\x81\xff,2\n", "cannot read"),
-        (b"a,label\n\0\0\0,2\n", "it has NUL characters"),
+        (b"a,label\n\0\0\0,2\n", "it looks like a binary file"),
         ("<html><table>", "is a web page"),
         (b"PK\x03\x04 broken", "cannot read"),
         (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1 broken", "cannot read"),
