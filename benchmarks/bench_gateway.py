@@ -35,6 +35,7 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted, TaskAssigned
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig, TrainingSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
@@ -133,7 +134,7 @@ async def started_run(bus: Bus, parameters: int, users: int) -> Ref:
 async def upload(url: str, name: str, data: memoryview, digest: str) -> float:
     """Upload an update. Return the seconds from its announcement to the acknowledgement of the last byte."""
     async with connect(url.replace("http", "ws", 1) + "/ws", compression=None, max_size=None) as socket:
-        await socket.send(Hello(protocol=1, client=name, engine="bench").model_dump_json())
+        await socket.send(Hello(protocol=PROTOCOL_VERSION, client=name, engine="bench").model_dump_json())
         parse_server_message(str(await socket.recv()))
         await socket.send(Ready().model_dump_json())
         assignment = parse_server_message(str(await socket.recv()))

@@ -9,6 +9,7 @@ from pydantic import BaseModel
 from fedbus.agents.core.client_protocol import messages
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import AugmentationSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -58,9 +59,7 @@ SPEC = TaskSpec(
     encoding="float32",
 )
 EXAMPLES: tuple[BaseModel, ...] = (
-    messages.Hello(
-        protocol=messages.PROTOCOL_VERSION, token="TOKEN", client="lab-3", engine="my-engine/1.0", speed=24.5
-    ),
+    messages.Hello(protocol=PROTOCOL_VERSION, token="TOKEN", client="lab-3", engine="my-engine/1.0", speed=24.5),
     messages.Ready(),
     messages.ProgressMessage(
         lease=LEASE, phase="train", images_seen=4, mismatched_images=1, trained_images=7, loss=2.31

@@ -15,7 +15,6 @@ from fedbus import events
 from fedbus.agents.core.client_protocol.error_codes import ERRORS, REPLACED
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
-    PROTOCOL_VERSION,
     WHOLE_UPDATE_NUMBER,
     ClientMessage,
     ServerMessage,
@@ -40,7 +39,8 @@ from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.obstacles import FAULTS, ServerStatus
 from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
-from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, WITHHELD, SiteState
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
+from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, REFUSED_VERSIONS, WITHHELD, SiteState
 from fedbus.agents.core.schemas.receipts import Receipt
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, LEFT_OUT, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -216,6 +216,7 @@ MODULES = {
             "BLANK_METRICS": ("Explains why secure aggregation leaves fewer figures.", BLANK_METRICS),
             "LARGEST_LOSS": ("Replaces a loss that is not finite.", LARGEST_LOSS),
             "WITHHELD": ("Why a site does not send its summary.", WITHHELD),
+            "REFUSED_VERSIONS": ("Why a gateway does not let a site connect.", REFUSED_VERSIONS),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
             "OBSTACLES": ("The remarks of a site that stop a linear fit.", OBSTACLES),
             "PERSON_OBSTACLES": ("Their words for a site that counts persons.", PERSON_OBSTACLES),

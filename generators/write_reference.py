@@ -343,7 +343,8 @@ def http() -> str:
     return "\n\n".join(
         [
             "# HTTP",
-            f"{WRITTEN} These are the paths of the gateway, which also serves the dashboard.",
+            f"{WRITTEN} These are the paths of the gateway, which also serves the dashboard. Those of sites and "
+            "helpers need [`?protocol=`](protocol.md#versions).",
             table(("request", "kind", "response or effect"), rows),
             ABOUT_HTTP,
         ]

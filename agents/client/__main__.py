@@ -44,7 +44,7 @@ async def _run(arguments: argparse.Namespace) -> None:
 
     async def work(trainer: TaskTrainer) -> None:
         speed = None if arguments.synthetic else await asyncio.to_thread(measure_gflops, arguments.threads)
-        client = Client(gateway, arguments.name, trainer, speed=speed, needs_protection=not policy.accepts_plain_runs)
+        client = Client(gateway, arguments.name, trainer, speed=speed)
         await client.run()
 
     objects = ClientObjects(gateway, arguments.cache)

@@ -17,17 +17,16 @@ from websockets.asyncio.client import ClientConnection, connect
 from fedbus.agents.core.client_protocol.frames import parse_server_message
 from fedbus.agents.core.client_protocol.messages import (
     MAX_TEXT_BYTES,
-    PROTOCOL_VERSION,
     ErrorMessage,
     Hello,
     Leave,
     ProtocolError,
     Welcome,
 )
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.runtime.address import Address, process_headers
 from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.logs import without_login
 
 REPLY_S = 30.0
 """Seconds to wait for a reply of the gateway."""
@@ -38,7 +37,7 @@ PROBE_S = 10.0
 PROBE_ENGINE = "none: checks whether the gateway is reachable"
 """Name of the engine that ``check_reachable`` reports, because it does not train."""
 _TOKEN_CODES = frozenset({"token", "role"})
-_FATAL_CODES = _TOKEN_CODES | {"name_taken", "version"}
+_FATAL_CODES = _TOKEN_CODES | {"name_taken", "bad_message"}
 """Error codes of refusals that a retry does not change."""
 _FATAL_STATUSES: dict[int, str] = {
     HTTPStatus.UPGRADE_REQUIRED: "the proxy does not forward WebSocket upgrades",
@@ -111,11 +110,8 @@ async def open_socket(
         raise UpgradeRefusedError(cause, hint='see "Behind a proxy" in docs/operate/deployment.md') from None
 
 
-async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection: bool = False) -> Welcome:
-    """Send ``hello`` to the gateway at ``url``, and return its ``welcome``.
-
-    Set ``needs_protection`` if the client trains only in protected runs. A gateway that is too old for such runs then
-    causes an error. Otherwise the client joins it without announcing that it can mask.
+async def send_hello(socket: Socket, hello: Hello) -> Welcome:
+    """Send ``hello``, and return the gateway's ``welcome``.
 
     Raises:
         GatewayRefusedError: the token is invalid or does not allow training, another client has the name, or the
@@ -133,41 +129,12 @@ async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection
         return reply
     if not isinstance(reply, ErrorMessage):
         raise ProtocolError("no_welcome", f"{reply.type} came before welcome")
+    if reply.code == "version":
+        raise GatewayRefusedError(reply.message)
     if reply.code in _FATAL_CODES:
         refusal = TokenRefusedError if reply.code in _TOKEN_CODES else GatewayRefusedError
-        hint = "check --gateway, --token and the client's name, and that both have the same version"
-        raise refusal(reply.message, hint=hint)
-    if reply.code != "bad_message":
-        raise ProtocolError(reply.code, reply.message)
-
-    # Only an older gateway refuses this hello, because it does not know one of the fields. It has no runs that need
-    # such an ability either, so the client tries again without it.
-    ability = _ability_to_drop(hello, needs_protection=needs_protection)
-    if ability is None:
-        raise GatewayRefusedError(
-            f"the gateway at {without_login(url)} runs an older fedbus than this client: {reply.message}",
-            hint="upgrade the gateway",
-        )
-    older_hello = hello.model_copy(update={ability: False})
-    return await send_hello(socket, older_hello, url, needs_protection=needs_protection)
-
-
-def _ability_to_drop(hello: Hello, *, needs_protection: bool) -> str | None:
-    """Return the newest ability that ``hello`` still announces, or None if the client cannot give up any.
-
-    An ability that is False is not in the JSON.
-    """
-    if hello.weights:
-        return "weights"
-    if hello.class_sums:
-        return "class_sums"
-    if needs_protection:
-        return None
-    if hello.protection:
-        return "protection"
-    if hello.methods:
-        return "methods"
-    return None
+        raise refusal(reply.message, hint="check --gateway, --token and the client's name")
+    raise ProtocolError(reply.code, reply.message)
 
 
 async def check_reachable(gateway: Address) -> None:
@@ -182,5 +149,5 @@ async def check_reachable(gateway: Address) -> None:
         host = gethostname().split(".")[0]
         name = f"probe-{host[:20]}-{os.getpid()}"
         hello = Hello(protocol=PROTOCOL_VERSION, token=gateway.token, client=name, engine=PROBE_ENGINE)
-        await send_hello(socket, hello, url)
+        await send_hello(socket, hello)
         await socket.send(Leave().model_dump_json())

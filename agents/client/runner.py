@@ -24,7 +24,6 @@ from fedbus.agents.core.client_protocol.frames import parse_server_messages
 from fedbus.agents.core.client_protocol.messages import (
     MAX_CHUNK_BYTES,
     MAX_SLOTS,
-    PROTOCOL_VERSION,
     SILENT_HEARTBEATS,
     Assignment,
     ErrorMessage,
@@ -47,6 +46,7 @@ from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS, TaskAssigned
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection_failures import TRYING_AGAIN, why_unreachable
 from fedbus.bus.errors import FedbusError
@@ -114,8 +114,6 @@ class Client:
         trainer: trains the tasks.
         speed: measured speed in GFLOP/s, which the gateway uses to distribute tasks.
         says_goodbye: whether to return the tasks to the gateway when the client stops.
-        needs_protection: whether the trainer refuses all runs whose updates are not masked. The client then joins no
-            gateway that is too old to support masks.
     """
 
     def __init__(
@@ -126,9 +124,7 @@ class Client:
         *,
         speed: float | None = None,
         says_goodbye: bool = True,
-        needs_protection: bool = False,
     ) -> None:
-        self._needs_protection = needs_protection
         self._refused_runs: set[str] = set()
         self._speed = speed
         self._says_goodbye = says_goodbye
@@ -242,12 +238,11 @@ class Client:
             speed=self._speed,
             several=True,
             objects=True,
-            methods=True,
             protection=True,
             class_sums=True,
             weights=True,
         )
-        welcome = await send_hello(socket, hello, self._url, needs_protection=self._needs_protection)
+        welcome = await send_hello(socket, hello)
         self._has_joined = True
         for lease in set(self._held) - set(welcome.resumed):
             self._drop(lease)

@@ -63,16 +63,9 @@ class Uploader:
 
     def receive_error(self, error: ErrorMessage) -> None:
         """Pass an error of the gateway to the upload that it ends, which would otherwise wait for its verdict."""
-        if error.upload is None:
-            # Earlier gateways do not name the upload if their disk is full ("spool") or they are busy. So all uploads
-            # begin again, which does no harm to those that were not meant.
-            concerned = list(self._replies) if error.code in ("spool", "busy") else []
-        else:
-            # With "unknown_lease", the task no longer belongs to this client, so its upload ends without a verdict.
-            concerned = [error.upload] if error.code in (*_BEGIN_AGAIN, "unknown_lease") else []
-        for number in concerned:
-            if (replies := self._replies.get(number)) is not None:
-                replies.put_nowait(error)
+        # With "unknown_lease", the task no longer belongs to this client, so its upload ends without a verdict.
+        if error.upload in self._replies and error.code in (*_BEGIN_AGAIN, "unknown_lease"):
+            self._replies[error.upload].put_nowait(error)
 
     async def upload(
         self,

@@ -93,6 +93,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     helpers = HelperPaths(driver, stop)
     sites = SitePaths(driver, presence, stop)
     info = InfoPaths(driver)
+    wheel = SiteWheelPaths(driver.access.versions.wheel)
     source = MetricSource(lambda: _metric_values(driver, objects, feed), lambda: driver.core.is_caught_up)
     expose(source)
 
@@ -143,7 +144,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         # The token of a WebSocket comes with its first message.
         public(WebSocketRoute("/ws", ClientSocket(driver, origins).__call__)),
         public(Route("/ws", not_upgraded)),
-        *map(public, [*package.routes(), _manual_route(), *SiteWheelPaths().routes()]),
+        *map(public, [*package.routes(), _manual_route(), *wheel.routes()]),
         # An earlier name of a path above, for dashboards that were opened before an upgrade.
         of_dataset("scaling", info.standardisation),
         public(dashboard_route(settings.static_dir)),

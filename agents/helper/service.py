@@ -21,6 +21,7 @@ from fedbus.agents.runtime.gateway_connection import (
     FIRST_PAUSE_S,
     MAX_RUNS,
     ForeignResponseError,
+    OtherVersionError,
     RequestRefusedError,
     Retries,
 )
@@ -60,6 +61,7 @@ class Helper:
 
         Raises:
             RequestRefusedError: the gateway has refused the token ``MAX_REFUSALS`` times in a row.
+            OtherVersionError: the gateway has another version.
             AuthorityUnusableError: the file of the certificate authority cannot be read.
         """
         try:
@@ -146,7 +148,7 @@ class Helper:
 async def until_needed(address: Address, name: str) -> None:
     """Wait until it is worth starting the process of the operator's own helper.
 
-    That is when an open run names it, or when there is a problem with certificates, which that process will report.
+    That is when an open run names it, or when certificates or versions have a problem, which that process reports.
     """
     while True:
         try:
@@ -158,6 +160,6 @@ async def until_needed(address: Address, name: str) -> None:
         except (GatewayUnreachableError, RequestRefusedError) as error:
             if certificate_problem(error):
                 return
-        except AuthorityUnusableError:
+        except AuthorityUnusableError, OtherVersionError:
             return
         await asyncio.sleep(STANDBY_PAUSE_S)

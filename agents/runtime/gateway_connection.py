@@ -4,7 +4,7 @@ Sites and helpers run unattended for months. While a gateway restarts, the proxy
 status: 404, a redirection to a login, or a maintenance page with 200. So a response counts only if it has the form in
 which the gateway writes it. Every other one means that the gateway is away, and the caller tries again.
 
-A gateway can also be of a later version. ``own_vocabulary`` removes any unknown fields from a response.
+Each request states the protocol's version, because the coordinator can upgrade at any time.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ from http import HTTPStatus
 from typing import Any, NamedTuple
 
 import httpx2
-from pydantic import BaseModel
+from pydantic import BaseModel, ValidationError
 
-from fedbus.agents.core.client_protocol.vocabulary import REVISION, name_of, own_vocabulary
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION, VERSION_PARAMETER
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError, process_headers
 from fedbus.agents.runtime.connection_failures import PROXY_LOGIN, why_unreachable
 from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import FedbusError, MalformedEventError
 from fedbus.bus.process.throttled_log import ThrottledLog
-from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event, Stored, parse_event
+from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Stored, parse_event
 
 SILENCE_S = 45.0
 """Seconds without data after which a connection counts as lost. The gateway sends something every 15 seconds."""
@@ -94,6 +94,16 @@ class SiteTakenError(FedbusError):
     code = "site_taken"
 
 
+class OtherVersionError(FedbusError):
+    """A site, helper or command has another version of fedbus than its gateway. The message says who must upgrade.
+
+    Tokens and folders stay valid. Upgrade [the site or helper](../sites/join.md#upgrade), or
+    [the coordinator](../operate/upgrading.md).
+    """
+
+    code = "other_version"
+
+
 class ForeignResponseError(GatewayUnreachableError):
     """Something else than a gateway has answered. At a first connection, the address is probably wrong.
 
@@ -146,7 +156,7 @@ class GatewayConnection:
     """The requests that sites and helpers have in common. The size of everything that comes back is limited.
 
     Each method raises ``RequestRefusedError`` if the gateway itself refuses, and ``GatewayUnreachableError`` if another
-    attempt may succeed.
+    attempt may succeed. ``OtherVersionError`` ends the program.
 
     Attributes:
         failures: number of requests for a list of runs that did not reach the gateway.
@@ -161,7 +171,7 @@ class GatewayConnection:
         """Return a list of runs. With ``waits``, the gateway waits some seconds for a change from the previous one."""
         try:
             known = {"known": self._list_digest} if waits else {}
-            body = await self.get(path, {"revision": str(REVISION), **known})
+            body = await self.get(path, known)
             listed = _parse_list(kind, body)
         except GatewayUnreachableError:
             self.failures += 1
@@ -184,9 +194,9 @@ class GatewayConnection:
                 elif (parts := _EVENT.fullmatch(message)) is not None:
                     sequence, body = parts.groups()
                     try:
-                        event = _parse_event(body)
+                        event = parse_event(body)
                     except MalformedEventError as error:
-                        skipped.waits(f"skipped an event; is the gateway newer? {error.message[:SHOWN_CHARACTERS]}")
+                        skipped.waits(f"skipped an unreadable event: {error.message[:SHOWN_CHARACTERS]}")
                         continue
                     if event.data.run == run:
                         # The feed does not have the broker's time, and no rule of a site or helper uses it.
@@ -211,8 +221,9 @@ class GatewayConnection:
     async def _request(
         self, method: str, path: str, query: Mapping[str, str], **options: Any
     ) -> AsyncIterator[httpx2.Response]:
+        params = {**query, VERSION_PARAMETER: str(PROTOCOL_VERSION)}
         try:
-            async with self._http.stream(method, path, params=query, **options) as response:
+            async with self._http.stream(method, path, params=params, **options) as response:
                 await check_status(response)
                 yield response
         except httpx2.HTTPError as error:
@@ -224,6 +235,7 @@ async def check_status(response: httpx2.Response) -> None:
 
     Raises:
         RequestRefusedError: the gateway itself refuses the request.
+        OtherVersionError: it refuses this program's version.
         SiteTakenError: another process uses the token of this site.
         ForeignResponseError: something else refuses or redirects it.
         GatewayUnreachableError: the gateway or its proxy is busy or has a fault.
@@ -238,6 +250,8 @@ async def check_status(response: httpx2.Response) -> None:
     if is_text and status == HTTPStatus.FORBIDDEN and text.endswith(code):
         hint = "stop it first; if it is not yours, ask the coordinator for a new token: fedbus site invite NAME"
         raise SiteTakenError(shown.removesuffix(code), hint=hint)
+    if is_text and status == HTTPStatus.BAD_REQUEST and text.endswith(" [version]"):
+        raise OtherVersionError(shown.removesuffix(" [version]"))
     if is_text and status in _REFUSALS and re.fullmatch(_REFUSALS[status], text, re.DOTALL):
         raise RequestRefusedError(status, shown)
     if response.is_server_error or status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS):
@@ -264,25 +278,25 @@ def http_client(address: Address) -> httpx2.AsyncClient:
     )
 
 
+def check_gateway_version(protocol: int) -> None:
+    """Raise OtherVersionError if the gateway is older. One from before the check of versions would not refuse."""
+    if protocol < PROTOCOL_VERSION:
+        raise OtherVersionError("this program has a newer fedbus than its gateway: the coordinator must upgrade")
+
+
+class _AnyList(BaseModel):
+    """What a list of runs has in every version."""
+
+    runs: list[str]
+    protocol: int = 0
+
+
 def _parse_list[M: BaseModel](kind: type[M], body: bytes) -> M:
-    """Parse a list of runs. If that fails, try again without the fields that a later version has added."""
-    with contextlib.suppress(ValueError):
+    try:
+        check_gateway_version(_AnyList.model_validate_json(body).protocol)
         return kind.model_validate_json(body)
-    try:
-        return kind.model_validate_json(own_vocabulary().reduce_json(name_of(kind), body) or "")
-    except ValueError:
+    except ValidationError:
         raise ForeignResponseError(HTTPStatus.OK, "it is not a list of runs") from None
-
-
-def _parse_event(body: bytes) -> Event:
-    """Return an event without the parts that a later version has added. Raise MalformedEventError if none is left."""
-    try:
-        return parse_event(body)
-    except MalformedEventError:
-        with contextlib.suppress(ValueError):
-            if (reduced := own_vocabulary().reduce_event(body)) is not None:
-                return parse_event(reduced.encode())
-        raise
 
 
 async def _feed_messages(response: httpx2.Response) -> AsyncIterator[bytes]:

@@ -14,8 +14,6 @@ CLIENTS = "clients"
 """Key of a gateway's number of connected clients."""
 SILENT = "silent clients"
 """Key of the number of connected clients that have missed a ping."""
-OUTDATED = "outdated clients"
-"""Key of the number of clients that a gateway refused because of their older version."""
 LEFT_OUT = "left out of"
 """Start of the keys of a gateway's numbers of clients that get no task of a run. A space and the run's name follow."""
 DECLINED = "declined"
@@ -27,7 +25,7 @@ STORAGE = "storage"
 DELAY = "delay"
 """Start of the keys under which a labeller reports why it waits for its API.
 
-A space and the run's name follow, except in heartbeats of older versions. The value is a sentence.
+A space and the run's name follow. The value is a sentence.
 """
 FAILING = "failing"
 """Start of the keys under which an agent reports why its work on a run fails. A space and the run's name follow."""
@@ -69,8 +67,6 @@ def reasons_in(state: Mapping[str, int | float | str], kind: str) -> dict[str, s
     """Return the reasons in a heartbeat's ``state`` by run. ``kind`` is ``DELAY``, ``FAILING`` or ``DECLINED``.
 
     With ``UNUSABLE``, they are by provider.
-
-    The name of the run is empty for a labeller of an older version, which does not report it.
     """
     reasons = {}
     for name, reason in state.items():

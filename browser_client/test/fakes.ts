@@ -1,6 +1,7 @@
 /** Fakes of the WebSocket, the clock, Cache Storage and Web Locks, which the tests control. */
 import { Connection, type ConnectionOptions, type Socket } from '../src/gateway/connection';
 import { type CacheStore, type Locks, ObjectCache } from '../src/objects/cache';
+import { PROTOCOL_VERSION } from '../src/schemas/generated/constants';
 import type { ClientMessage, ServerMessage } from '../src/schemas/generated/protocol';
 
 export class FakeSocket implements Socket {
@@ -42,7 +43,7 @@ export class FakeSocket implements Socket {
 
 export const WELCOME = {
   type: 'welcome',
-  protocol: 1,
+  protocol: PROTOCOL_VERSION,
   heartbeat_s: 5,
   lease_s: 30,
   chunk_bytes: 8,

@@ -28,9 +28,9 @@ async def nats(empty_broker: EmbeddedServer) -> EmbeddedServer:
     return empty_broker
 
 
-async def beat(bus: Bus, delays: dict[str, int | float | str], outdated: int = 0) -> None:
+async def beat(bus: Bus, delays: dict[str, int | float | str]) -> None:
     """Send heartbeats of all agents: a labeller with these delays, and a gateway without clients."""
-    gateway = {"clients": 0, "outdated clients": outdated}
+    gateway = {"clients": 0}
     while True:
         for role in AGENTS:
             state = dict(delays) if role == "labeller" else gateway
@@ -48,25 +48,15 @@ async def test_each_reason_is_reported_once_until_it_no_longer_holds(
         background(report_stalled_runs(nats.settings, ABSENT, tmp_path, reports.append)),
     ):
         await bus.publish(run_started(config(users=1)))
-        delays["delay"] = REASON
-        await wait_for(lambda: reports == [f"labelling does not advance: {REASON}"])
+        delays[f"delay {RUN}"] = REASON
+        await wait_for(lambda: reports == [f"{RUN}: labelling does not advance: {REASON}"])
         delays.clear()
         for event in (labelled("u0"), RoundStarted(run=RUN, round=1), planned(1, 1)):
             await bus.publish(event)
         await wait_for(lambda: reports[1:] == [f"{RUN}: {ABSENT}"])
         await bus.publish(RunFinished(run=RUN, status="cancelled", reason="", rounds=0, final_model=BASE_REF))
-        delays["delay"] = REASON
+        delays["delay next"] = REASON
         await bus.publish(run_started(config(users=1)).model_copy(update={"run": "next"}))
-        await wait_for(lambda: reports[2:] == [f"labelling does not advance: {REASON}"])
+        await wait_for(lambda: reports[2:] == [f"next: labelling does not advance: {REASON}"])
 
 
-async def test_clients_that_the_gateway_refused_are_named(bus: Bus, nats: EmbeddedServer, tmp_path: Path) -> None:
-    reports: list[str] = []
-    async with (
-        background(beat(bus, {}, outdated=2)),
-        background(report_stalled_runs(nats.settings, ABSENT, tmp_path, reports.append)),
-    ):
-        for event in (run_started(config(users=1)), labelled("u0"), RoundStarted(run=RUN, round=1), planned(1, 1)):
-            await bus.publish(event)
-        await wait_for(lambda: reports)
-    assert reports == [f"{RUN}: {ABSENT} (2 clients with an outdated version were refused: upgrade fedbus there)"]

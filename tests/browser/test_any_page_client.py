@@ -16,6 +16,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Route
 
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.agents.core.schemas.results import blank_metrics
 from fedbus.bus.schemas.tokens import id_of
@@ -249,17 +250,13 @@ async def test_a_client_is_told_that_it_was_replaced_or_its_token_revoked(school
 
 
 @pytest.mark.large
-async def test_an_older_gateway_gets_only_the_fields_that_it_knows(school: School, chromium: Browser) -> None:
-    known = ["type", "protocol", "token", "client", "engine", "resume", "speed", "methods"]
-    info = {"version": "0.1", "protocols": [0], "hello": known, "origin_allowed": True, "package": ""}
-    async with tab(school, chromium, await school.start("older")) as page:
+async def test_a_copy_of_the_package_says_that_its_gateway_is_newer(school: School, chromium: Browser) -> None:
+    info = {"version": "9.0", "protocols": [PROTOCOL_VERSION + 1], "hello": [], "origin_allowed": True, "package": ""}
+    async with tab(school, chromium, await school.start("newer")) as page:
         await page.visitor.page.route("**/client.json", lambda route: route.fulfill(json=info))
         await page.do("client.start()")
-        assert (await page.failure()).startswith("version: ")
-        info["protocols"] = [1]
-        await page.join()
-        await page.reaches("finished")
-        assert list(page.sent("hello")[0]) == known
+        assert (await page.failure()).startswith("version: This package cannot train for fedbus 9.0: upgrade this")
+        assert not page.sent("hello")
 
 
 async def test_own_examples_train_once_a_round_after_consent_and_never_leave(school: School, chromium: Browser) -> None:

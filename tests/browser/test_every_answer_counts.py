@@ -26,6 +26,7 @@ from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
 from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.address import Address
@@ -310,18 +311,6 @@ async def test_an_address_is_limited_by_visitors_and_a_visitor_by_updates(run: R
         assert [await run.other(name).visit() for name in "de"] == [1, 1]
         assert [(await each.receive(m.Assignment)).task.round for each in (first, third)] == [2, 2]
     assert await run.answers_in_model() == 4
-
-
-async def test_a_released_page_gets_no_place_and_is_told_why(run: Run) -> None:
-    await run.start("released")
-    await run.other().visit()
-    hello = m.Hello(protocol=1, token=run.token, client="old", engine="old", visitor=True, protection=True)
-    async with connect(run.school.site.gateway.replace("http", "ws") + "/ws", proxy=None) as socket:
-        for message in (hello, m.Ready()):
-            await socket.send(message.model_dump_json())
-            reply = frames.parse_server_message(await socket.recv())
-    assert reply.code == "version"
-    assert "too old for a run with --strategy class-sums" in reply.message
 
 
 @pytest.mark.full

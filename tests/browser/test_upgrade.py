@@ -13,8 +13,9 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, Route, WebSocketRoute, expect
 
-from fedbus.agents.core.client_protocol import presence
-from fedbus.agents.core.client_protocol.messages import PROTOCOL_VERSION
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
+from fedbus.agents.gateway import versions
+from fedbus.agents.gateway.routes import info_paths
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.conftest import CLIENT, WAIT_MS
@@ -65,7 +66,7 @@ async def test_a_tab_reloads_when_an_upgraded_gateway_refuses_it_and_goes_on_tra
 ) -> None:
     async def answer_with_new_page(route: Route) -> None:
         """Let the gateway accept the page's protocol version from this request on."""
-        monkeypatch.setattr(presence, "PROTOCOL_VERSION", PROTOCOL_VERSION)
+        monkeypatch.setattr(versions, "PROTOCOL_VERSION", PROTOCOL_VERSION)
         await route.continue_()
 
     async with contextlib.AsyncExitStack() as stack:
@@ -73,7 +74,7 @@ async def test_a_tab_reloads_when_an_upgraded_gateway_refuses_it_and_goes_on_tra
             page = await stack.enter_async_context(tab(context, url, "client=left"))
             await page.click("#start")
             await state(page, "waiting")
-        monkeypatch.setattr(presence, "PROTOCOL_VERSION", PROTOCOL_VERSION + 1)
+        monkeypatch.setattr(versions, "PROTOCOL_VERSION", PROTOCOL_VERSION + 1)
         await page.route(f"{url}/?client=left*", answer_with_new_page)
         await stack.enter_async_context(system.gateway(port=urlsplit(url).port))
         await system.start("shop", users=1, images=2)
@@ -86,7 +87,7 @@ async def test_a_tab_reloads_when_an_upgraded_gateway_refuses_it_and_goes_on_tra
 async def test_a_tab_that_is_refused_after_its_reload_says_so_and_reloads_no_more(
     system: System, context: BrowserContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(presence, "PROTOCOL_VERSION", PROTOCOL_VERSION + 1)
+    monkeypatch.setattr(versions, "PROTOCOL_VERSION", PROTOCOL_VERSION + 1)
     async with system.gateway() as url, tab(context, url, "client=left") as page:
         loads = loads_of(page)
         await page.click("#start")
@@ -113,36 +114,18 @@ async def test_a_tab_whose_files_an_upgrade_replaced_loads_the_new_page(
 
 @pytest.mark.large
 @pytest.mark.full
-async def test_a_tab_that_ignores_the_method_of_a_run_reloads_before_it_trains(
-    system: System, context: BrowserContext
+async def test_a_tab_that_only_watches_reloads_once_after_an_upgrade(
+    system: System, context: BrowserContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def forward(socket: WebSocketRoute) -> None:
-        """Say hello as a page of an earlier version, once."""
-        gateway = socket.connect_to_server()
-
-        def send(message: str | bytes) -> None:
-            is_first = isinstance(message, str) and '"hello"' in message and not hellos
-            if is_first:
-                hellos.append(message)
-                message = message.replace(',"methods":true', "")
-            gateway.send(message)
-
-        socket.on_message(send)
-
-    hellos: list[str | bytes] = []
-    plain = config(users=1)
-    training = plain.training.model_copy(update={"proximal": 0.1})
-    async with system.gateway() as url:
-        await context.route_web_socket("**/ws", forward)
-        async with tab(context, url, "client=left") as page:
-            loads = loads_of(page)
-            await page.click("#start")
-            await state(page, "waiting")
-            await start_run(system.bus, "shop", plain.model_copy(update={"training": training}), sources())
-            await system.bus.publish(RoundStarted(run="shop", round=1))
-            events = await system.events_until("shop", RunFinished)
-            assert len(loads) == 1
-    assert [event.client for event in events if isinstance(event, UpdateSubmitted)] == ["left"]
+    async with system.gateway() as url, tab(context, url, "client=left") as page:
+        await expect(page.locator("#start")).to_be_enabled()
+        loads = loads_of(page)
+        async with page.expect_event("domcontentloaded"):
+            monkeypatch.setattr(info_paths, "PROTOCOL_VERSION", PROTOCOL_VERSION + 1)
+        # The gateway still serves the same page, which then asks it twice more.
+        for _ in range(2):
+            await page.wait_for_event("response", lambda response: response.url.endswith("/me"))
+        assert len(loads) == 1
 
 
 SAVE = """async () => {

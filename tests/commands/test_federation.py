@@ -23,6 +23,7 @@ import psutil
 import pytest
 
 import fedbus
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.learning.scores import scores
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
@@ -222,7 +223,7 @@ async def test_a_token_opens_only_its_own_site_and_can_be_replaced_during_a_run(
             ("evaluations", {"event": own | {"examples": 1, "score": {}}, "sums": sums}, "a class that the run lacks"),
             ("summary", "x" * (4 << 20), "at most 4194304 bytes"),
         ):
-            assert reason in (await bern.post(f"/site/{path}", json=body)).text
+            assert reason in (await bern.post(f"/site/{path}?protocol={PROTOCOL_VERSION}", json=body)).text
 
     await federation.join("bern", *CODE)
     await shell.run("site", "revoke", "bern")

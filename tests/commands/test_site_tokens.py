@@ -9,6 +9,7 @@ import signal
 
 import pytest
 
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.bus.schemas.tokens import id_of
 from tests.commands.conftest import Running, Shell
 from tests.commands.federation import Federation, patients
@@ -37,7 +38,7 @@ async def test_a_second_process_is_refused_at_every_gateway_until_the_first_is_s
     await wait_for(is_listed, within_s=60)
     twins = await asyncio.gather(*map(twin, urls, ("here", "there"), strict=True))
     async with federation.http(federation.tokens["lyon"]) as http:
-        assert (await http.post("/site/summary", json={})).status_code == 403
+        assert (await http.post(f"/site/summary?protocol={PROTOCOL_VERSION}", json={})).status_code == 403
     for each in twins:
         assert await each.ended(within_s=60) == 1
         assert "another process is connected as lyon" in each.said

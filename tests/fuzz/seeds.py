@@ -43,6 +43,7 @@ from fedbus.agents.core.schemas.events import (
     TaskDropped,
     UpdateRejected,
 )
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import DroppedImage, Score, UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.recording.lines import FORMAT
@@ -123,7 +124,7 @@ def events() -> list[bytes]:
 def client_messages() -> list[bytes]:
     """Return every message that clients send."""
     return _messages(
-        Hello(protocol=1, token="secret", client="c-1", engine="native", resume=(LEASE,)),
+        Hello(protocol=PROTOCOL_VERSION, token="secret", client="c-1", engine="native", resume=(LEASE,)),
         Ready(),
         ProgressMessage(lease=LEASE, phase="train", images_seen=3, mismatched_images=1, trained_images=7, loss=1.5),
         UploadBegin(lease=LEASE, upload=1, size=16, sha256=SHA256),

@@ -26,6 +26,7 @@ from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError, check_metrics, check_values
 from fedbus.agents.core.schemas.events import Payload, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.schemas.values import Frozen
 from tests.property.gateway_environment import Broker, Delivery, Disk, EventStream
@@ -204,7 +205,7 @@ class Simulation:
                 case effects.FetchTasks(count, _):
                     found = self.broker.fetch(count, self.now, extra=int(fails))
                     self.may_crash()
-                    core.lease_fetched(found, self.now)
+                    core.pool.lease_fetched(found, self.now)
                 case effects.AckTask(Delivery(stored=stored)):
                     assert isinstance(stored.event.data, TaskAssigned)
                     assert self.stream.why_over(stored.event.data), "a task is lost"
@@ -278,7 +279,7 @@ class Simulation:
         self.clients[connection] = SimulatedClient(name, grant, connection)
         # One in three is fast, one is slow, and one does not report its speed.
         speed = (20.0, 3.0, None)[int(name[1:]) % 3]
-        hello = Hello(protocol=1, client=name, engine="test", resume=tuple(remembered[:8]), speed=speed)
+        hello = Hello(protocol=PROTOCOL_VERSION, client=name, engine="test", resume=tuple(remembered[:8]), speed=speed)
         self.core.frame_received(connection, hello.model_dump_json(), self.now)
         self.start_effects()
 

@@ -18,6 +18,7 @@ from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -60,7 +61,7 @@ class Visitor:
         url = f"ws{self.url.removeprefix('http').rstrip('/')}/ws"
         async with connect(url, proxy=None, local_addr=(self.address, 0), open_timeout=60) as self.socket:
             about = {"token": self.token, "client": self.name, "engine": "scripted", "resume": resume}
-            await self.send(m.Hello(protocol=1, visitor=True, protection=True, class_sums=True, **about))
+            await self.send(m.Hello(protocol=PROTOCOL_VERSION, visitor=True, protection=True, class_sums=True, **about))
             welcome = await self.receive(m.Welcome)
             async with background(self._ping(welcome.heartbeat_s)):
                 yield welcome

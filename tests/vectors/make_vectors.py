@@ -38,6 +38,7 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import AugmentationSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -282,7 +283,7 @@ def protocol_samples() -> dict[str, object]:
         ErrorMessage(code="bad_message", message="type: unknown"),
     ]
     client: list[Frozen] = [
-        Hello(protocol=1, token="secret", client="tab-1", engine="engine", resume=(LEASE,), speed=24.5),
+        Hello(protocol=PROTOCOL_VERSION, token="secret", client="tab-1", engine="engine", resume=(LEASE,), speed=24.5),
         Ready(),
         ProgressMessage(lease=LEASE, phase="train", images_seen=20, mismatched_images=6, trained_images=14, loss=1.25),
         UploadBegin(lease=LEASE, upload=1, size=12, sha256="a" * 64),

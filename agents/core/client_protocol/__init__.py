@@ -16,7 +16,7 @@ model* is the one that web pages load for their predictions.
 
 Start with ``gateway_core``, the entry point. The main files by subject:
 
-- The wire: ``messages``, ``frames``, ``error_codes``, and ``vocabulary`` for other versions.
+- The wire: ``messages``, ``frames``, ``error_codes``.
 - Tokens: ``rights``, which decides what each gets, with ``object_kinds``; ``access``, ``grants``, ``seats``.
 - Connections: ``presence``, ``connections``, ``client_registry``.
 - Tasks: ``pool``, ``leases``, ``task_scheduler``, ``task_deadlines``, ``places``.

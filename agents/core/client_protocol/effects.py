@@ -84,7 +84,7 @@ class CheckToken:
 class FetchTasks:
     """Fetch up to ``count`` tasks and wait up to ``wait_s`` seconds for the first.
 
-    Answered by ``GatewayCore.lease_fetched``.
+    Answered by ``TaskPool.lease_fetched``.
     """
 
     count: int

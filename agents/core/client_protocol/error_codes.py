@@ -81,7 +81,7 @@ ERRORS: dict[str, ErrorCode] = {
     "too_many_failures": ErrorCode("Reconnect after a minute.", fatal=True),
     # A client with another token has this name.
     "name_taken": ErrorCode("Reconnect with another name.", fatal=True),
-    "version": ErrorCode("Stop. Client and gateway have incompatible versions.", fatal=True),
+    "version": ErrorCode("Stop. The gateway has another `protocol`; the message says who must upgrade.", fatal=True),
     # The gateway has its maximum of connected clients.
     "full": ErrorCode("Reconnect later.", fatal=True),
     # Another active connection has this name, or the leases cannot be verified because the broker does not answer.

@@ -12,10 +12,12 @@ anything is parsed.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterable, Iterator
+from typing import Literal
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import BaseModel, TypeAdapter, ValidationError
 
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
@@ -23,11 +25,13 @@ from fedbus.agents.core.client_protocol.messages import (
     MAX_TEXT_BYTES,
     WHOLE_UPDATE_NUMBER,
     ClientMessage,
+    Hello,
     ProtocolError,
     ServerMessage,
     Welcome,
     WholeUpdate,
 )
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SHORT_TEXT, Frozen
 
@@ -47,8 +51,17 @@ _SERVER_PARSER: TypeAdapter[ServerMessage] = TypeAdapter(ServerMessage)
 _SERVER_BATCH: TypeAdapter[list[ServerMessage]] = TypeAdapter(list[ServerMessage])
 
 
+class _AnyHello(BaseModel):
+    """The fields that a ``hello`` has in every version."""
+
+    type: Literal["hello"]
+    protocol: int
+    token: str = ""
+    client: str
+
+
 def parse_client_message(text: str) -> ClientMessage:
-    """Parse a text frame of a client.
+    """Parse a text frame of a client. A ``hello`` of another version keeps what is needed to refuse it.
 
     Raises:
         ProtocolError: ``too_large`` for more than ``MAX_TEXT_BYTES``, ``bad_message`` if it is not a message of the
@@ -56,7 +69,15 @@ def parse_client_message(text: str) -> ClientMessage:
     """
     if _SHORT_TEXT < len(text) <= MAX_TEXT_BYTES:
         _reject_slow_json(text)
-    return _parse(_CLIENT_PARSER, text)
+    try:
+        return _parse(_CLIENT_PARSER, text)
+    except ProtocolError as error:
+        if error.code == "bad_message":
+            with contextlib.suppress(ValidationError):
+                hello = _AnyHello.model_validate_json(text)
+                if hello.protocol != PROTOCOL_VERSION:
+                    return Hello(**hello.model_dump(), engine="")
+        raise
 
 
 def parse_server_message(text: str) -> ServerMessage:

@@ -19,7 +19,6 @@ faults, such as timeouts, are lost.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
 
 from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
 from fedbus.agents.core.client_protocol.connections import ClientSession
@@ -32,7 +31,6 @@ from fedbus.agents.core.client_protocol.effects import (
     PublishProgress,
     PublishRejection,
     Result,
-    TaskDelivery,
     WriteChunk,
 )
 from fedbus.agents.core.client_protocol.error_codes import GOODBYE
@@ -135,16 +133,6 @@ class GatewayCore:
         """True after ``TaskPool.caught_up``: the gateway has read all events of open runs that existed at its start."""
         return self.pool.is_caught_up
 
-    def lease_fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
-        """Lease tasks that were fetched from the broker to waiting clients.
-
-        If a task's run has a method that earlier versions of the client lack, those clients are disconnected first.
-        """
-        fetched_runs = (delivery.stored.event.data.run for delivery in deliveries)
-        if not self.runs.with_methods.isdisjoint(fetched_runs):
-            self.presence.refuse_unable(now)
-        self.pool.lease_fetched(deliveries, now)
-
     # Frames of clients
 
     def frame_received(self, connection: ClientSession, frame: str | bytes, now: float) -> None:
@@ -175,7 +163,7 @@ class GatewayCore:
     def _handle(self, connection: ClientSession, message: ClientMessage, now: float) -> None:
         match message:
             case Hello():
-                self.presence.handshake(connection, message, has_methods=bool(self.runs.with_methods))
+                self.presence.handshake(connection, message)
             case _ if not connection.welcomed:
                 raise _no_hello()
             case UploadBegin():
@@ -184,9 +172,6 @@ class GatewayCore:
                 self.updates.complete(connection, message, now)
             case Ping():
                 self.effects.send(connection, Pong())
-            case Ready() if setting := self.runs.too_new_for(connection):
-                # The client is too old for all runs that it could join, so it would wait in vain.
-                self.presence.refuse_for_setting(connection, setting, now)
             case Ready(tasks=tasks):
                 self.pool.request(connection.client, now, tasks)
             case ProgressMessage():

@@ -28,13 +28,13 @@ without a token, and for the operator."""
 
 
 class AccessRefusedError(FedbusError):
-    """The gateway refuses a client or a request because of its token.
+    """The gateway refuses a client or a request because of its token or its version.
 
     Attributes:
         code: ``token`` if the token is not valid, ``role`` if its role is not sufficient, ``one_run`` if it is for
             one run and the request needs more, ``token_full`` and ``too_many_feeds`` if it has no free connection or
             event feed, ``too_many_failures`` after many wrong tokens from the same address, ``away`` if the broker does
-            not answer and the client's leases cannot be checked.
+            not answer and the client's leases cannot be checked, ``version`` for a program of another version.
     """
 
     def __init__(self, code: str, message: str) -> None:

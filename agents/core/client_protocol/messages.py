@@ -19,11 +19,11 @@ from pydantic import FailFast, Field
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import Seals
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import Count, Loss, UpdateMetrics
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Frozen, Name, Sha256, ShortText, optional
 
-PROTOCOL_VERSION = 1
 MAX_CHUNK_BYTES = 512 * 1024
 """Maximum bytes of an update in one frame. A lost connection costs at most one chunk."""
 MAX_TEXT_BYTES = 320 * 1024
@@ -70,7 +70,7 @@ class Hello(Frozen):
     """First message of a client."""
 
     type: Literal["hello"] = "hello"
-    protocol: int = Field(description="protocol version: 1")
+    protocol: int = Field(description=f"protocol version: {PROTOCOL_VERSION}. The gateway refuses every other one")
     token: str = Field(default="", max_length=256, description="the join token")
     client: Name = Field(description="a name that the client keeps, also after a restart")
     engine: str = Field(max_length=64, description="library and version that train, for people to read")
@@ -89,11 +89,6 @@ class Hello(Frozen):
         False,
         "the client accepts binary frames; each is an object that its next tasks need, so that it does not "
         "have to download it",
-    )
-    methods: bool = optional(
-        False,
-        "the client applies the settings of momentum, weight decay, proximal terms, control variates, "
-        "personal parameters and stragglers; fedbus's own clients need this for runs that have one of them",
     )
     protection: bool = optional(False, "the client supports secure aggregation; others get no task of a run with it")
     visitor: bool = optional(

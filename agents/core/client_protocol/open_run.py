@@ -68,7 +68,6 @@ class OpenRunState:
     Attributes:
         protection: the rules that differ between runs with and without masked updates.
         classes: the number of classes, or None if the run's dataset could not be read.
-        has_methods: whether its tasks need a training method that clients of earlier versions lack.
         needed: the digests of the objects that its clients download.
         artifacts: the manifest of the model's files.
         planned: the number of its latest planned round.
@@ -78,7 +77,6 @@ class OpenRunState:
     config: RunConfig
     protection: Protection
     classes: int | None
-    has_methods: bool
     needed: set[str]
     artifacts: Ref
     planned: int = 0

@@ -405,8 +405,7 @@ class TaskPool:
         needs_later_tasks = self._kept or self.scheduler.fetch_count()
         for delivery in unassigned:
             task = _task_in(delivery)
-            # A task of a run whose start is still unread is not kept. It must be fetched again, because only a fetch
-            # of a known run disconnects the clients whose version is too old for it.
+            # A task of a run whose start is still unread is not kept, because it is unknown who may take it.
             # Nor is a task with ``task.holder``, which names the only device that has the examples, and is unrelated
             # to leases. While that device is absent, the task would block its run's other kept tasks.
             if needs_later_tasks and task.run in self._runs and task.holder is None:

@@ -20,15 +20,7 @@ from fedbus.agents.core.client_protocol.error_codes import (
 from fedbus.agents.core.client_protocol.grants import OPEN, AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.limits import Limits
-from fedbus.agents.core.client_protocol.messages import (
-    PROTOCOL_VERSION,
-    SILENT_HEARTBEATS,
-    ErrorMessage,
-    Hello,
-    ProtocolError,
-    Welcome,
-)
-from fedbus.agents.core.client_protocol.outdated_clients import why_outdated, why_unable
+from fedbus.agents.core.client_protocol.messages import SILENT_HEARTBEATS, ErrorMessage, Hello, ProtocolError, Welcome
 from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
 from fedbus.agents.core.client_protocol.uploads import Uploads
@@ -37,9 +29,6 @@ from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 log = logging.getLogger(__name__)
 HELLO_S = 5.0
 """Seconds that a handshake may take. Until it ends, a connection without a valid token occupies a slot."""
-MAX_OUTDATED = 1_000
-"""Maximum number of clients of earlier versions whose names are remembered, to show the operator their number."""
-_UPGRADE = "reload the page, or install the gateway's version of fedbus-client or fedbus"
 
 
 class Presence:
@@ -56,8 +45,6 @@ class Presence:
         self._clients = clients
         self._uploads = uploads
         self._pool = pool
-        self.outdated: set[str] = set()
-        """Names of clients that were refused as outdated and have not joined since."""
 
     def connected(self, address: str = "") -> ClientSession:
         """Return the state of a new connection from this IP address."""
@@ -100,57 +87,21 @@ class Presence:
             self.refuse(connection, ProtocolError("token", reason), now)
             self._pool.take_back(connection.client)
 
-    def refuse_unable(self, now: float) -> None:
-        """Disconnect the clients that are too old for a run's training method, and give their tasks to others."""
-        for name, connection in self._clients:
-            reason = why_unable(connection.hello) if connection.hello else None
-            if reason is not None:
-                self.refuse(connection, self._outdated(name, reason), now)
-                self._pool.take_back(name)
-
-    def refuse_for_setting(self, connection: ClientSession, setting: str, now: float) -> None:
-        """Disconnect a client that is too old for all its runs, and name a setting that it does not know.
-
-        The client would otherwise wait for a task for ever, without any message.
-        """
-        reason = f"this client is too old for a run with {setting}: {_UPGRADE}"
-        self.refuse(connection, self._outdated(connection.client, reason), now)
-
-    def _outdated(self, client: str, reason: str) -> ProtocolError:
-        """Remember and log that a client is too old, and return the error for it."""
-        if client not in self.outdated and len(self.outdated) < MAX_OUTDATED:
-            self.outdated.add(client)
-            log.warning("client %s is refused: %s", client, reason)
-        return ProtocolError("version", reason)
-
-    def handshake(self, connection: ClientSession, hello: Hello, *, has_methods: bool = False) -> None:
-        """Check the versions in a ``hello`` and request a check of its token.
+    def handshake(self, connection: ClientSession, hello: Hello) -> None:
+        """Request a check of the token and the version in a ``hello``.
 
         The gateway then calls ``admit`` or ``turned_away``.
 
-        Args:
-            has_methods: whether an open run has a method that earlier clients lack.
-
         Raises:
-            ProtocolError: ``twice`` for a second ``hello``, ``version`` for an incompatible client.
+            ProtocolError: ``twice`` for a second ``hello``.
         """
         if connection.welcomed:
             raise ProtocolError("twice", "send hello only once")
-        if hello.protocol != PROTOCOL_VERSION:
-            older = "the gateway" if hello.protocol > PROTOCOL_VERSION else "this client"
-            raise ProtocolError(
-                "version", f"this gateway supports protocol version {PROTOCOL_VERSION}: upgrade {older}"
-            )
-        reason = why_outdated(hello)
-        if reason is None and has_methods:
-            reason = why_unable(hello)
-        if reason is not None:
-            raise self._outdated(hello.client, reason)
         connection.busy = True
         self._effects.add(CheckToken(connection, hello))
 
     def turned_away(self, connection: ClientSession, error: AccessRefusedError, now: float) -> None:
-        """Refuse a client whose token does not allow training, or whose leases could not be verified."""
+        """Refuse a client for its token or its version, or because its leases could not be verified."""
         connection.busy = False
         self.refuse(connection, ProtocolError(error.code, error.message), now)
 
@@ -199,7 +150,6 @@ class Presence:
                 heartbeat_s=limits.heartbeat_s, lease_s=limits.lease_s, chunk_bytes=limits.chunk_bytes, resumed=resumed
             ),
         )
-        self.outdated.discard(name)
         log.info("client %s joined with %s and resumes %d tasks", name, hello.engine, len(resumed))
 
     def _is_another_device(self, older: ClientSession, connection: ClientSession, hello: Hello, now: float) -> bool:

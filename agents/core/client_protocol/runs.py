@@ -28,18 +28,16 @@ from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.open_run import Ended, OpenRunState, RoundUpdates
-from fedbus.agents.core.client_protocol.outdated_clients import lacks_fastest_corrections
 from fedbus.agents.core.client_protocol.recent_objects import RecentObjects
 from fedbus.agents.core.client_protocol.rights import RunScope
 from fedbus.agents.core.client_protocol.run_lines import StartFacts, line_as_json
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
-from fedbus.agents.core.rounds.model_requirements import uses_methods
 from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
 from fedbus.agents.core.rounds.update_checks import Expected
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunDeleted, RunFinished, RunStarted, TaskAssigned
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
-from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.schemas.envelope import Stored
@@ -132,7 +130,6 @@ class Runs:
             config=config,
             protection=protection_of(config),
             classes=len(dataset.classes) if dataset else None,
-            has_methods=needs_new_clients(config),
             needed={ref.sha256 for ref in _needed_in_all_rounds(started, dataset, manifest)},
             artifacts=started.artifacts,
         )
@@ -209,11 +206,6 @@ class Runs:
         """The names of the open runs, oldest first."""
         return list(self._open)
 
-    @property
-    def with_methods(self) -> set[str]:
-        """The open runs with a training method that clients of earlier versions do not know."""
-        return {name for name, run in self._open.items() if run.has_methods}
-
     def protection_of(self, name: str) -> Protection:
         """Return an open run's rules on masking updates.
 
@@ -226,34 +218,13 @@ class Runs:
         return name in self._open and not self._open[name].config.population.keeps_examples
 
     def admits(self, client: ClientSession, run: str) -> bool:
-        """Return whether a client can get tasks of a run."""
-        return self._is_meant_for(client, run) and not self._unknown_setting(client, run)
+        """Return whether a client can get tasks of a run.
 
-    def too_new_for(self, client: ClientSession) -> str | None:
-        """Return a setting that a client does not know, if each open run that it could join has one."""
-        if client.can_sum_classes:
-            # Such a client knows all settings.
-            return None
-        unknown = [self._unknown_setting(client, run) for run in self._open if self._is_meant_for(client, run)]
-        return unknown[0] if unknown and all(unknown) else None
-
-    def _unknown_setting(self, client: ClientSession, run: str) -> str | None:
-        """Return the option of a run for which a client is too old, if there is one."""
-        # A site gets its task in any case, because nobody else can do it. If it declines, the operator sees its reason.
-        if client.site is not None:
-            return None
-        if not client.can_sum_classes and self._facts_of(run).has_class_sums:
-            return "--strategy class-sums"
-        is_fastest = run in self._open and self._open[run].config.training.corrections == "fastest"
-        if is_fastest and client.hello and lacks_fastest_corrections(client.hello):
-            return "--corrections fastest"
-        return None
-
-    def _is_meant_for(self, client: ClientSession, run: str) -> bool:
-        """Return whether a client is of the kind that a run takes.
-
-        It must be able to mask if the run needs that. Visitors get only runs for visitors, and other clients never do.
+        It must be able to mask, or to sum classes, if the run needs that. Visitors get only runs for visitors, and
+        other clients never do.
         """
+        if self._facts_of(run).has_class_sums and not client.can_sum_classes:
+            return False
         is_able = self.protection_of(run).admits(can_mask=client.can_mask)
         if client.is_visitor != self._facts_of(run).has_visitors:
             return False
@@ -418,11 +389,6 @@ class Runs:
             largest_value=planned.largest_value,
             epochs=task.epochs,
         )
-
-
-def needs_new_clients(config: RunConfig) -> bool:
-    """Return whether clients of earlier versions cannot do the tasks of a run with these settings."""
-    return uses_methods(config) or config.training.stragglers is not None
 
 
 def _needed_in_all_rounds(

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field, StringConstraints, field_validator
 
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.bus.schemas.values import MAX_SIMULATED_USERS, Frozen, Name, Sha256, optional
 
@@ -196,6 +197,7 @@ class HelpedRuns(Frozen):
     """The open runs that name a helper, oldest first."""
 
     runs: tuple[Name, ...] = Field(max_length=MAX_LISTED_RUNS)
+    protocol: int = Field(default=PROTOCOL_VERSION, description="protocol version of the gateway")
 
 
 class TaskProtection(Frozen):

@@ -10,6 +10,7 @@ from typing import Annotated, Literal, Self, get_args
 from pydantic import AfterValidator, FailFast, Field, StringConstraints, model_validator
 
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, Calibration
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION, OtherVersion
 from fedbus.agents.core.schemas.results import LEFT_OUT, MAX_METRICS, Count, LeftOut, Loss, MetricName
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, optional
@@ -137,6 +138,7 @@ PROBLEMS: dict[Problem, str] = {
     "last_only": "it scores only the last model, to save its privacy budget",
     "too_noisy": "its scores would be mostly noise; its own log has the exact ones",
     "unapproved": "it was asked for something else than it has approved",
+    # Only stored events have this one.
     "outdated": "it has to upgrade fedbus for this run",
     "undecided": "it has yet to approve or refuse the study",
     "declined": "it has refused the study",
@@ -149,6 +151,11 @@ WITHHELD: dict[Waiting, str] = {
     "held_back": "is held back, because the data have changed",
 }
 """Why a site does not send the summary of its present data. Each text follows "the summary"."""
+REFUSED_VERSIONS: dict[OtherVersion, str] = {
+    "older": "it is refused for its older version of fedbus; its own log has the command that upgrades it",
+    "newer": "it is refused for its newer version of fedbus; upgrade the coordinator",
+}
+"""Why a gateway does not let a site connect, and what helps."""
 # Unlike a problem, a doubt is only a warning that accompanies the results of a site that has joined a run.
 Doubt = Literal[
     "changed_data",
@@ -269,6 +276,7 @@ class SiteState(Frozen):
     state: Literal["connected", "away", "revoked"] = Field(description="revoked: it has no valid token")
     summary: Ref | None = Field(default=None, description="JSON object: the counts and sums of its data")
     expired: bool = optional(False, "with the state revoked: its invitation has only expired")
+    version: OtherVersion | None = optional(None, "only if a gateway has refused its version: how that compares")
     withheld: Waiting | None = optional(None, "why it does not send the summary of its present data")
     budget: SiteBudget | None = optional(None, "only if it has a privacy budget")
     undecided: int = optional(0, "number of open runs that it has yet to approve or refuse", ge=0)
@@ -281,7 +289,9 @@ class SiteState(Frozen):
 
     @property
     def state_in_words(self) -> str:
-        """Its state, or "expired"."""
+        """Its state, "expired", or why its version is refused."""
+        if self.version and self.state == "away":
+            return f"refused: {self.version} version"
         return "expired" if self.expired else self.state
 
     @property
@@ -311,5 +321,5 @@ class SiteRuns(Frozen):
     site: Name = Field(description="name of the site, from its token")
     runs: tuple[Name, ...] = Field(max_length=400, description="the open runs that name the site, oldest first")
     summary: Sha256 | None = Field(default=None, description="SHA-256 of the site's summary that the gateway has")
-    status: SiteStatus | None = optional(None, "the site's status that the gateway has; null if it cannot keep one")
-    revision: int = optional(1, "revision of the gateway's rules; a site needs the same one", ge=1)
+    status: SiteStatus = Field(default=SiteStatus(), description="the site's status that the gateway has")
+    protocol: int = Field(default=PROTOCOL_VERSION, description="protocol version of the gateway")

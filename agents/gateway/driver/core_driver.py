@@ -38,7 +38,7 @@ from fedbus.agents.gateway.driver.run_documents import RunDocuments
 from fedbus.agents.gateway.driver.spool import Spool
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.access import Access
-from fedbus.agents.runtime.heartbeats import CLIENTS, DECLINED, LEFT_OUT, OUTDATED, SILENT, in_heartbeats
+from fedbus.agents.runtime.heartbeats import CLIENTS, DECLINED, LEFT_OUT, SILENT, in_heartbeats
 from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.start_position import find_start_position
 from fedbus.agents.runtime.storage import needing_space
@@ -70,6 +70,7 @@ class _Connection:
     Attributes:
         origin: the client's website, if the gateway does not allow it in general. The token then has to name it.
         is_public: the client is a page of another website, so every visitor can read its token.
+        host: the header ``Host`` of its request.
         resumed: wakes ``receive``, which waits while the core is ``busy`` with a frame. Setting it too often is
             harmless, because ``receive`` checks ``busy`` again.
         stack: closing it removes the callback for the end of the client's token.
@@ -78,6 +79,7 @@ class _Connection:
     outbox: Outbox
     origin: str | None
     is_public: bool
+    host: str
     since: datetime = field(default_factory=lambda: datetime.now(UTC))
     resumed: asyncio.Event = field(default_factory=asyncio.Event)
     stack: ExitStack = field(default_factory=ExitStack)
@@ -145,7 +147,6 @@ class CoreDriver:
             self._start_cancellable(self._tick())
             opening.enter_context(in_heartbeats(CLIENTS, lambda: len(self.core.clients)))
             opening.enter_context(in_heartbeats(SILENT, self._count_silent_clients))
-            opening.enter_context(in_heartbeats(OUTDATED, lambda: len(self.core.presence.outdated)))
             opening.enter_context(in_heartbeats(LEFT_OUT, self.core.left_out))
             opening.enter_context(in_heartbeats(DECLINED, self.core.pool.client_errors))
             opening.enter_context(needing_space(self.spool.directory))
@@ -231,11 +232,11 @@ class CoreDriver:
     # Connections
 
     def connect(
-        self, outbox: Outbox, address: str, origin: str | None = None, *, is_public: bool = False
+        self, outbox: Outbox, address: str, origin: str | None = None, *, is_public: bool = False, host: str = ""
     ) -> ClientSession:
         """Register a new WebSocket connection, whose messages go to ``outbox``. ``_Connection`` describes the rest."""
         connection = self.core.presence.connected(address)
-        self._connections[connection] = _Connection(outbox, origin, is_public)
+        self._connections[connection] = _Connection(outbox, origin, is_public, host)
         return connection
 
     async def receive(self, connection: ClientSession, frame: str | bytes) -> float:
@@ -391,6 +392,7 @@ class CoreDriver:
         try:
             grant = await self.access.check(hello.token, "tasks", connection.address)
             self.access.check_origin(grant, state.origin, is_socket=True)
+            await self.access.versions.check(hello.protocol, grant, state.host, client=hello.client)
             if grant.site is not None:
                 hello = hello.model_copy(update={"client": grant.site})
             elif grant.run is not None or hello.visitor:
@@ -443,7 +445,7 @@ class CoreDriver:
                     awaited = filter(self.core.pool.scheduler.is_awaited, needed)
                     await self.object_cache.prefetch([ref for run in awaited for ref in needed[run]])
         crash_point("gateway.delivered")
-        self.core.lease_fetched(here, time.monotonic())
+        self.core.pool.lease_fetched(here, time.monotonic())
         crash_point("gateway.leased")
         self._start_effects()
 

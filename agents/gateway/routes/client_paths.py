@@ -11,7 +11,8 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Route
 
-from fedbus.agents.core.client_protocol.messages import PROTOCOL_VERSION, Hello
+from fedbus.agents.core.client_protocol.messages import Hello
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.gateway.routes.client_package import NAME, ClientNotBuiltError, ClientPackage
 from fedbus.agents.gateway.transport.cross_origin import OriginRule
 from fedbus.bus.schemas.values import Frozen

@@ -29,6 +29,7 @@ from fedbus.agents.core.schemas.events import (
     SealsChecked,
 )
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS, HelpedRuns
+from fedbus.agents.core.schemas.protocol_version import VERSION_PARAMETER
 from fedbus.agents.core.schemas.storage import bucket_of_updates
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
@@ -105,7 +106,8 @@ class HelperPaths:
         """Store the sum of a closed round's masks, and publish ``masks.summed``."""
         # The size of the body follows from the run, so the query is checked first, with a placeholder for the sum.
         empty = reference_to("0" * 64, 0, DEFAULT_TYPE)
-        summed = _validated({**request.query_params, "helper": request.path_params["helper"], "sum": empty})
+        query = {name: value for name, value in request.query_params.items() if name != VERSION_PARAMETER}
+        summed = _validated({**query, "helper": request.path_params["helper"], "sum": empty})
         started = await self._open_run(summed.run, summed.helper)
         closing = await self._closing(summed)
         size = encoded_size(started.config.encoding, await self._values(started, summed.round))

@@ -7,6 +7,7 @@ from importlib.metadata import version
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.rights import kinds_of
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
@@ -27,6 +28,7 @@ class InfoPaths:
             "rights": kinds_of(grant),
             "steers": self._driver.settings.may_manage_runs(self._driver.bus.connection.settings),
             "version": version("fedbus"),
+            "protocol": PROTOCOL_VERSION,
         }
         if grant.run is not None:
             about["run"] = grant.run

@@ -12,7 +12,6 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.agents.gateway.routes.revisions import check_revision
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.tasks import run_until
 
@@ -28,7 +27,6 @@ async def when_changed(
     The caller sends the SHA-256 of its last response as ``?known=``. While the response would be the same, wait for up
     to ``WAIT_S`` seconds. ``stop`` is set when the gateway shuts down.
     """
-    check_revision(request)
 
     def body() -> bytes:
         return listed().model_dump_json().encode()

@@ -64,9 +64,8 @@ def _is_of(holder: Holder, request: Request) -> bool:
     """Return whether a request comes from the process that has the seat."""
     if process := process_of(request.scope):
         return process == holder.process
-    # A site of an early version sends no ID, so it can only match a holder without one. A running process polls its
-    # list of runs with ``known``, the digest of the last list. A GET without that comes from a process that has just
-    # started.
+    # A proxy has dropped the ID, so the request can only match a holder without one. A running process polls its list
+    # of runs with ``known``, the digest of the last list. A GET without that comes from one that has just started.
     is_new = request.method == "GET" and "known" not in request.query_params
     return not holder.process and not is_new
 

@@ -40,6 +40,7 @@ class SitePresence:
         self._bus = driver.bus
         self.summaries: dict[str, Ref] = {}
         self.statuses: dict[str, SiteStatus] = {}
+        self._refused = driver.access.versions.refused_sites
         self._seen_at: dict[str, float] = {}
         """When a gateway last reported each site as connected. All times are those of ``time.monotonic``."""
         self._heard_at = time.monotonic()
@@ -67,6 +68,7 @@ class SitePresence:
                 site=site,
                 state=_state_name(is_valid=is_valid, is_connected=site in connected),
                 expired=site in expired,
+                version=None if site in connected else self._refused.get(site),
                 summary=self.summaries.get(site),
                 withheld=self.status_of(site).withheld,
                 budget=self.status_of(site).budget,
@@ -124,6 +126,7 @@ class SitePresence:
                     if state.state != "connected":
                         continue
                     self._seen_at[state.site] = now
+                    self._refused.pop(state.site, None)
                     # A site that is connected here sends its status and summary directly.
                     if state.site not in here:
                         self.statuses[state.site] = state.status

@@ -6,6 +6,7 @@ gives the same bytes on every machine. So a site can compare its coordinator's S
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import hashlib
 import io
@@ -77,6 +78,21 @@ class SiteWheel:
     def info(self) -> SiteWheelInfo:
         """What an invitation states about the wheel."""
         return SiteWheelInfo(file=self.name, sha256=self.sha256)
+
+
+class OfferedWheel:
+    """The wheel of one gateway process, which its first use packs."""
+
+    def __init__(self) -> None:
+        self._packing = asyncio.Lock()
+        self._packed: SiteWheel | None = None
+
+    async def packed(self) -> SiteWheel:
+        """Return the wheel."""
+        async with self._packing:
+            if self._packed is None:
+                self._packed = await asyncio.to_thread(pack_site_wheel)
+            return self._packed
 
 
 def pack_site_wheel() -> SiteWheel:

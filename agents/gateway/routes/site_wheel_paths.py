@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 
 from starlette.requests import Request
@@ -10,7 +9,7 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response, Strea
 from starlette.routing import Route
 
 from fedbus.agents.core.client_protocol.site_wheel_info import SITE_WHEEL_PATH
-from fedbus.agents.gateway.routes.site_wheel import WHEEL_NAME, SiteWheel, pack_site_wheel
+from fedbus.agents.gateway.routes.site_wheel import WHEEL_NAME, OfferedWheel
 
 _BLOCK_BYTES = 64 << 10
 """The wheel is sent in blocks, so that a slow download does not keep its own copy in the gateway's memory."""
@@ -19,27 +18,19 @@ _BLOCK_BYTES = 64 << 10
 class SiteWheelPaths:
     """The endpoints. They need no token, because pip would store it with the installed package."""
 
-    def __init__(self) -> None:
-        self._packing = asyncio.Lock()
-        self._packed: SiteWheel | None = None
+    def __init__(self, wheel: OfferedWheel) -> None:
+        self._wheel = wheel
 
     def routes(self) -> list[Route]:
         """Return the routes."""
         return [Route(SITE_WHEEL_PATH, self._info), Route(f"/{WHEEL_NAME}", self._download)]
 
-    async def _wheel(self) -> SiteWheel:
-        """Return the wheel, which the first request packs."""
-        async with self._packing:
-            if self._packed is None:
-                self._packed = await asyncio.to_thread(pack_site_wheel)
-            return self._packed
-
     async def _info(self, _: Request) -> Response:
-        wheel = await self._wheel()
+        wheel = await self._wheel.packed()
         return JSONResponse(wheel.info.model_dump(), headers={"Cache-Control": "no-store"})
 
     async def _download(self, request: Request) -> Response:
-        wheel = await self._wheel()
+        wheel = await self._wheel.packed()
         if request.path_params["version"] != wheel.version:
             text = f"this gateway now has {wheel.name}: ask the coordinator for a new invitation\n"
             return PlainTextResponse(text, 404)

@@ -17,7 +17,6 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from fedbus.agents.core.client_protocol.vocabulary import REVISION
 from fedbus.agents.core.learning.score_sums import fits_classes
 from fedbus.agents.core.schemas.events import (
     MAX_JOINS,
@@ -96,7 +95,7 @@ class SitePaths:
             runs = self._driver.runs.with_site(site)
             digest = summary.sha256 if summary else None
             status = self._presence.status_of(site)
-            return SiteRuns(site=site, runs=runs[:MAX_LISTED_RUNS], summary=digest, status=status, revision=REVISION)
+            return SiteRuns(site=site, runs=runs[:MAX_LISTED_RUNS], summary=digest, status=status)
 
         return await when_changed(request, listed, self._driver, self._stop)
 

@@ -17,7 +17,7 @@ from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
 from fedbus.agents.core.client_protocol.frames import frames_of
 from fedbus.agents.gateway.driver.client_outbox import Outbox
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.agents.gateway.transport.access import address_of, process_of
+from fedbus.agents.gateway.transport.access import address_of, host_of, process_of
 from fedbus.agents.gateway.transport.cross_origin import OriginRule, is_foreign
 from fedbus.agents.gateway.transport.socket_eviction import MIN_HOLD_S, AddressQueue
 from fedbus.agents.gateway.transport.uvicorn_protocols import deliver_received_frames
@@ -91,7 +91,8 @@ class ClientSocket:
             outbox = Outbox()
             unlisted = self._origins.unlisted_origin(socket.headers)
             is_public_page = is_foreign(socket.headers) and is_public(socket.headers["origin"])
-            connection = self._driver.connect(outbox, address, unlisted, is_public=is_public_page)
+            host = host_of(socket.scope)
+            connection = self._driver.connect(outbox, address, unlisted, is_public=is_public_page, host=host)
             connection.process = process_of(socket.scope)
             async with background(_write(socket, outbox, connection)):
                 if await self._handshake(socket, connection, evicted):

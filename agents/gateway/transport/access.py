@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from pydantic import SecretStr
-from starlette.datastructures import Headers, MutableHeaders
+from starlette.datastructures import Headers, MutableHeaders, QueryParams
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import BaseRoute, Mount, Route, WebSocketRoute
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -29,9 +29,11 @@ from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket, WrongTokens
 from fedbus.agents.core.client_protocol.rights import Kind, RunScope, knows
 from fedbus.agents.core.schemas.events import MAX_PROCESS_ID
+from fedbus.agents.core.schemas.protocol_version import VERSION_PARAMETER
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.cross_origin import TOKEN_ORIGIN, OriginRule, how_to_admit
 from fedbus.agents.gateway.transport.uvicorn_protocols import abort_connection
+from fedbus.agents.gateway.versions import UNSTATED, VersionCheck
 from fedbus.agents.runtime.address import PROCESS_HEADER
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.bus.broker.settings import BusSettings
@@ -52,7 +54,12 @@ LOOKUP_S = 2.0
 MAX_SITE_STREAMS = 24
 """Most downloads, event feeds and WebSockets of a site together. Each download buffers some megabytes."""
 _CHALLENGE = {"WWW-Authenticate": 'Bearer realm="fedbus"'}
-_STATUS = {"role": 403, "one_run": 403, "origin_refused": 403, "too_many_failures": 429, "too_many_feeds": 429}
+_STATUS = {
+    "version": 400,
+    **dict.fromkeys(("role", "one_run", "origin_refused"), 403),
+    **dict.fromkeys(("too_many_failures", "too_many_feeds"), 429),
+}
+_MAX_VERSION_DIGITS = 9
 
 
 class Access:
@@ -82,6 +89,7 @@ class Access:
             helpers_token=own_helpers_token(broker_password) if broker_password else "",
         )
         self.origins = OriginRule(set(settings.origins), is_open=lambda: self.table.is_open)
+        self.versions = VersionCheck()
         self._has_no_join_token = not join_token
         self._failures = WrongTokens(settings.max_failures)
         self._lookups = TokenBucket(LOOKUPS_PER_S)
@@ -143,7 +151,7 @@ class Access:
             return
         message = f"this token is not for {origin}; {how_to_admit(origin, grant.run)}"
         if is_socket:
-            # Clients of all versions know this code, and stop.
+            # A client stops after this code.
             raise AccessRefusedError("token", message)
         raise AccessRefusedError("origin_refused", message)
 
@@ -242,6 +250,9 @@ class Guarded:
         try:
             scope[GRANT] = grant = await self.access.check(_bearer(scope), self.kind, address_of(scope))
             self.access.check_origin(grant, scope.get(TOKEN_ORIGIN))
+            if (stated := _version_of(scope, self.kind)) is not None:
+                helper = scope["path_params"].get("helper", "")
+                await self.access.versions.check(stated, grant, host_of(scope), helper=helper)
             if run is not None and not grant.opens(run):
                 # This does not reveal whether the run exists.
                 raise AccessRefusedError("one_run", f"this token opens only the run {grant.run}")
@@ -286,6 +297,22 @@ def address_of(scope: Scope) -> str:
 def process_of(scope: Scope) -> str:
     """Return the ID of the process that has sent a request, or an empty text."""
     return Headers(scope=scope).get(PROCESS_HEADER, "")[:MAX_PROCESS_ID]
+
+
+def host_of(scope: Scope) -> str:
+    """Return the host and port under which a request has addressed the gateway."""
+    return Headers(scope=scope).get("host", "")
+
+
+def _version_of(scope: Scope, kind: Kind) -> int | None:
+    """Return the version that a request states, or None if it needs none.
+
+    Sites, helpers and researchers' commands need one, and name their process. Pages and people's own programs do not.
+    """
+    stated = QueryParams(scope["query_string"]).get(VERSION_PARAMETER, "")
+    if stated.isdecimal() and len(stated) <= _MAX_VERSION_DIGITS:
+        return int(stated)
+    return UNSTATED if process_of(scope) or kind in ("site paths", "helper paths") else None
 
 
 def _text_of(secret: SecretStr | None) -> str:

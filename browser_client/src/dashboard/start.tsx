@@ -4,6 +4,7 @@ import { ignoreSecondClicks } from '../double_clicks';
 import { GatewayApi } from '../gateway/api';
 import { CHUNK_MS, within } from '../objects/stalls';
 import { pageDemands } from '../tab/demands';
+import { PROTOCOL_VERSION } from '../schemas/generated/constants';
 import { PageVersion } from '../tab/page_version';
 import { type Settings, trainedBefore } from '../tab/settings';
 import type { Participation } from '../tab/participation';
@@ -65,7 +66,12 @@ export function start(settings: Settings): void {
   ignoreSecondClicks(document);
   const root = document.getElementById('app')!;
   const api = new GatewayApi(settings.gateway, settings.token);
+  let protocol = PROTOCOL_VERSION;
   const draw = (): void => {
+    // An upgraded gateway serves a matching page. A tab that only watches sends no `hello` that it could refuse.
+    const stated = model.me?.protocol ?? protocol;
+    if (stated !== protocol) new PageVersion().reload();
+    protocol = stated;
     document.title = tabTitle(model);
     render(<App model={model} />, root);
   };

@@ -42,8 +42,6 @@ export interface ConnectionOptions {
   readonly resume: () => readonly string[];
   /** The run in which the client trains on own examples, if the gateway is to keep a task of each round for them. */
   readonly ownRun?: () => string | undefined;
-  /** The fields of `hello` that the gateway knows, if it may be older than this client. It rejects others. */
-  readonly helloFields?: readonly string[];
   /** True for a visitor, who gets only places. */
   readonly isVisitor?: boolean;
   readonly onWelcome: (welcome: Welcome) => void;
@@ -166,16 +164,13 @@ export class Connection implements UploadChannel {
       engine: options.engine(),
       resume: options.resume(),
       speed: options.speed(),
-      // Earlier clients lack methods, protection and class sums, and get no tasks that need them.
-      methods: true,
       protection: true,
       class_sums: true,
       // Only the labels of simulated users have weights.
       ...(options.isVisitor ? { visitor: true } : { weights: true }),
       ...(ownRun && { own_examples_in: ownRun }),
     };
-    // With a list of names, `stringify` writes only those fields.
-    this.#transmit(JSON.stringify(hello, options.helloFields?.slice()));
+    this.#transmit(JSON.stringify(hello));
   }
 
   /**
@@ -208,23 +203,13 @@ export class Connection implements UploadChannel {
       this.#reconnectLater();
       return;
     }
-    if (message.type !== 'welcome') this.options.onMessage(this.#explainOldGateway(message));
+    if (message.type !== 'welcome') this.options.onMessage(message);
     else if (this.#state === 'connecting') {
       this.#welcome = message;
       this.#attempt = 0;
       this.#setState('open');
       this.options.onWelcome(message);
     }
-  }
-
-  /**
-   * Turn a `bad_message` during the handshake into a `version` error, and return other messages unchanged. A gateway
-   * that cannot parse this `hello` is too old, so retrying cannot help.
-   */
-  #explainOldGateway(message: Exclude<ServerMessage, Welcome>): Exclude<ServerMessage, Welcome> {
-    if (this.#state !== 'connecting' || message.type !== 'error' || message.code !== 'bad_message') return message;
-    const { host } = new URL(this.options.url);
-    return { ...message, code: 'version', message: `the gateway at ${host} runs an older fedbus: upgrade it` };
   }
 
   #reconnectLater(): void {

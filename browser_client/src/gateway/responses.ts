@@ -5,6 +5,7 @@ import {
   type Checked,
   CheckError,
   flag,
+  integer,
   list,
   literal,
   optional,
@@ -26,6 +27,7 @@ export const Me = record({
   only: optional(text()),
   steers: flag,
   rights: withDefault(list(text()), []),
+  protocol: optional(integer(0)),
 });
 export type Me = Checked<typeof Me>;
 

@@ -88,7 +88,8 @@ export class Gateway {
       this.#explainSilence(error),
     );
     if (!info.protocols.includes(PROTOCOL_VERSION)) {
-      throw new FedbusError('version', `this package cannot train for fedbus ${info.version}`);
+      const older = Math.max(...info.protocols) < PROTOCOL_VERSION ? 'the gateway' : 'this package';
+      throw new FedbusError('version', `this package cannot train for fedbus ${info.version}: upgrade ${older}`);
     }
     if (!info.origin_allowed) {
       const hint = `Create a token for it: \`fedbus token create --role train --run NAME --origin ${origin}\`.`;

@@ -74,7 +74,6 @@ export class Visit extends TabClient {
       gateway: gateway.url,
       token: gateway.token,
       client: name,
-      helloFields: survey.info.hello,
       keepsScreenOn: keepScreenOn,
       mayUpload,
       onChange: () => {

@@ -22,7 +22,7 @@ export interface TabOptions
   extends
     Pick<Settings, 'gateway' | 'token' | 'client' | 'threads'>,
     Omit<EngineSettings, 'threads'>,
-    Pick<ConnectionOptions, 'helloFields' | 'isVisitor'> {
+    Pick<ConnectionOptions, 'isVisitor'> {
   readonly keepsScreenOn: boolean;
   /**
    * Start a worker that runs training/serve.ts. Under the name `ticker`, it only posts a message four times a second.

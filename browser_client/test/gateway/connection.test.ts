@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { PROTOCOL_VERSION } from '../../src/schemas/generated/constants';
 import type { ServerMessage } from '../../src/schemas/generated/protocol';
 import { FakeNetwork } from '../fakes';
 
@@ -13,13 +14,12 @@ describe('the connection', () => {
     expect(network.socket.sent).toEqual([
       {
         type: 'hello',
-        protocol: 1,
+        protocol: PROTOCOL_VERSION,
         token: 'secret',
         client: 'tab-1',
         engine: 'engine',
         resume: ['r.1.u.1'],
         speed: 20,
-        methods: true,
         protection: true,
         class_sums: true,
         weights: true,
@@ -148,20 +148,6 @@ describe('the connection', () => {
     network.now = 10_000;
     connection.tick();
     expect([connection.state, network.socket.closed]).toEqual(['waiting', true]);
-  });
-
-  test('names the gateway that is too old for its hello', () => {
-    const network = new FakeNetwork();
-    const received: ServerMessage[] = [];
-    network.connection({ onMessage: (message) => received.push(message) }).start();
-    network.socket.open();
-    network.socket.receive({
-      type: 'error',
-      code: 'bad_message',
-      message: 'hello.speed: Extra inputs are not permitted',
-    });
-    const message = 'the gateway at gateway runs an older fedbus: upgrade it';
-    expect(received).toEqual([{ type: 'error', code: 'version', message }]);
   });
 
   test('reports an invalid message from the gateway and reconnects', () => {

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, vi } from 'vitest';
 import * as database from '../../src/objects/database';
 import type { About, Prediction } from '../../src/package/api';
 import type { Labelled, Reply, ToWorker } from '../../src/package/worker/messages';
+import { PROTOCOL_VERSION } from '../../src/schemas/generated/constants';
 import type { ServerMessage, Statement } from '../../src/schemas/generated/protocol';
 import type { OwnExamples } from '../../src/training/own_examples';
 import { writeVectors } from '../../src/training/shards';
@@ -18,7 +19,6 @@ export const GATEWAY = 'https://gateway.invalid/';
 export const TOKEN = 'fb_id_secret';
 export const CLASSES = ['ham', 'spam', 'eggs'];
 const REF = refOf(utf8('an object'));
-const HELLO_FIELDS = ['type', 'client', 'token', 'visitor', 'own_examples_in'];
 const METRICS = { predictions: [], examples: 1, losses: [] } as never;
 
 /** The shard into which the model's worker converts these texts. It has their lengths. */
@@ -109,7 +109,7 @@ class Website {
   readonly run = `shop${sites++}`;
   readonly artifacts = refOf(utf8(this.run));
   readonly line: Record<string, unknown> = { run: this.run, status: 'running', artifacts: this.artifacts };
-  readonly info = { version: '1', protocols: [1], hello: HELLO_FIELDS, origin_allowed: true, package: '' };
+  readonly info = { version: '1', protocols: [PROTOCOL_VERSION], hello: [], origin_allowed: true, package: '' };
   readonly me: Record<string, unknown> = { role: 'train', run: this.run, steers: false };
   readonly places = { round: 1, count: 3, taken: 0, max_examples: 5 };
   readonly model = {

@@ -25,7 +25,13 @@ from fedbus.agents.core.schemas.obstacles import Obstacle, ServerStatus
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.research import InvitedSites, OwnRuns, Study
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
-from fedbus.agents.runtime.gateway_connection import GatewayConnection, RequestRefusedError, Retries, http_client
+from fedbus.agents.runtime.gateway_connection import (
+    GatewayConnection,
+    RequestRefusedError,
+    Retries,
+    check_gateway_version,
+    http_client,
+)
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, CaughtUp, Published
 from fedbus.bus.memory.bus import pattern_of
@@ -50,6 +56,12 @@ class NotForResearchersError(FedbusError):
     code = "research_refused"
 
 
+class _Protocols(BaseModel):
+    """The part of ``GET /client.json`` that every version has."""
+
+    protocols: list[int]
+
+
 class _Requests(GatewayConnection):
     """The HTTP requests of a researcher."""
 
@@ -58,7 +70,7 @@ class _Requests(GatewayConnection):
         try:
             return kind.model_validate_json(await self.get(path, {}))
         except ValidationError:
-            hint = "check the address, and install the coordinator's version of fedbus"
+            hint = "check the address"
             raise GatewayUnreachableError("the gateway's answer cannot be read", hint=hint) from None
 
     async def download(self, sha256: str) -> tuple[bytes, str]:
@@ -157,6 +169,8 @@ class GatewayBus:
         """Use the gateway within the block. Its refusals leave the block as ``NotForResearchersError``."""
         try:
             async with http_client(address) as http:
+                offered = await _Requests(http).document("/client.json", _Protocols)
+                check_gateway_version(max(offered.protocols, default=0))
                 yield GatewayBus(http)
         except RequestRefusedError as error:
             hint = ""
@@ -169,7 +183,7 @@ class GatewayBus:
         return list((await self._requests.document("/research/sites", InvitedSites)).sites)
 
     async def obstacles(self, run: str) -> list[Obstacle]:
-        """Return the gateway's diagnosis of a run. It is empty at a gateway of an earlier version."""
+        """Return the gateway's diagnosis of a run. It is empty for an unknown run."""
         obstacles: list[Obstacle] = []
         async with _unless_missing():
             status = await self._requests.document(f"/research/runs/{run}/status", ServerStatus)

@@ -15,10 +15,8 @@ import httpx2
 
 from fedbus.agents.client.handshake import Socket
 from fedbus.agents.core.client_protocol.frames import parse_whole
-from fedbus.agents.core.client_protocol.vocabulary import REVISION, own_vocabulary
 from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserJoined
 from fedbus.agents.core.schemas.real_users import SiteRuns, SiteStatus
-from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.gateway_connection import GatewayConnection, RequestRefusedError, patiently
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.disks import lacks_space
@@ -42,13 +40,7 @@ class SiteGateway(GatewayConnection):
 
     async def site_runs(self, *, waits: bool = False) -> SiteRuns:
         """Return the site's name and open runs. With ``waits``, the gateway waits some seconds for a change."""
-        listed = await self.list_runs("/site/runs", SiteRuns, waits=waits)
-        if listed.revision < REVISION:
-            raise WrongUsageError(
-                "the coordinator has an earlier version of fedbus than this site",
-                hint="ask the coordinator to upgrade, and start the site again",
-            )
-        return listed
+        return await self.list_runs("/site/runs", SiteRuns, waits=waits)
 
     async def send_summary(self, summary: bytes, check: Check) -> None:
         """Send the summary of the site's data, and repeat that until the gateway has it."""
@@ -91,7 +83,7 @@ class SiteGateway(GatewayConnection):
 
 
 class SiteSocket:
-    """Wraps a WebSocket. It logs what the site sends, and passes on only what the site can read.
+    """Wraps a WebSocket. It logs what the site sends.
 
     The log has the size and digest of each update, and neither pings nor the token.
     """
@@ -120,18 +112,8 @@ class SiteSocket:
         await self._socket.send(message)
 
     async def recv(self) -> str | bytes:
-        """Return the next frame. Skip the fields and the messages of later versions."""
-        while True:
-            frame = await self._socket.recv()
-            if isinstance(frame, bytes):
-                return frame
-            try:
-                readable = own_vocabulary().reduce_frame(frame)
-            except ValueError:
-                # The client reports a frame that is not JSON.
-                return frame
-            if readable is not None:
-                return readable
+        """Return the next frame."""
+        return await self._socket.recv()
 
     def _log_text(self, frame: str) -> None:
         fields = json.loads(frame)

@@ -37,7 +37,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.runtime.gateway_connection import RequestRefusedError
+from fedbus.agents.runtime.gateway_connection import OtherVersionError, RequestRefusedError
 from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.errors import FedbusError
@@ -52,10 +52,9 @@ from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataVersion
 from fedbus.tools.sites.export import export_models
 from fedbus.tools.sites.full_disk import DiskFullError, is_from_full_disk
-from fedbus.tools.sites.learner import SiteProblemError, SiteRun
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, unreadable_error
 from fedbus.tools.sites.memory import memory_problem
 from fedbus.tools.sites.opening import cells_to_approve, check_noise, participant_with
-from fedbus.tools.sites.outdated import outdated_error, unreadable_error
 from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
 from fedbus.tools.sites.run_feed import RunFeed, RunRewoundError
 from fedbus.tools.sites.run_objects import ObjectDownloader
@@ -152,23 +151,24 @@ class FollowedRun:
             RunRewoundError: the coordinator has lost events of the run. Follow it with a new object.
             PausedError: the approval has ended, or the data have changed. Follow it with a new object too.
             RequestRefusedError: the gateway has no such run for this site, or refuses the token.
+            OtherVersionError: the coordinator has changed its version.
             DiskFullError: the site has to wait for space.
         """
         try:
             return await self._follow_feed()
-        except RunRewoundError, PausedError, RequestRefusedError, DiskFullError:
+        except RunRewoundError, PausedError, RequestRefusedError, OtherVersionError, DiskFullError:
             self._stage = _Stage.OUTDATED
             raise
         finally:
             self._leave()
 
     async def _follow_feed(self) -> RunFinished | None:
-        """Take part while the run's events are read. Any error but a pause or a refused token becomes a problem."""
+        """Take part while the run's events are read. Any error but a pause or a refused site becomes a problem."""
         async with background(self.feed.read()):
             await self.feed.caught_up.wait()
             try:
                 await self._take_part()
-            except PausedError:
+            except PausedError, OtherVersionError:
                 raise
             except Exception as error:
                 if isinstance(error, RequestRefusedError) and error.concerns_token:
@@ -229,7 +229,7 @@ class FollowedRun:
         site = self._site
         started = self.feed.started
         if started is None:
-            raise outdated_error("this site cannot read the start of the run")
+            raise SiteProblemError("failed", "this site cannot read the start of the run")
         if site.only_run not in (None, self._run):
             raise SiteProblemError("other_run", f"this site takes part only in {site.only_run}")
         if not site.policy.accepts_plain_runs and not contents_of(started).helpers:

@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
+from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
@@ -18,6 +19,7 @@ from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.file_versions import ParsedTables
@@ -41,6 +43,11 @@ class SiteProblemError(FedbusError):
         super().__init__(message, hint=hint)
         self.problem = problem
         self.column = column
+
+
+def unreadable_error(message: str, error: ValidationError) -> SiteProblemError:
+    """Return the error for an invalid document of the coordinator."""
+    return SiteProblemError("failed", f"{message}: {describe_error(error)}")
 
 
 @dataclass(frozen=True)

@@ -39,7 +39,7 @@ class RunFeed:
     """The events of a run that a site may see, while ``read`` runs.
 
     Attributes:
-        started: the run's first event. It is None until it is read, and if this version cannot read it.
+        started: the run's first event. It is None until it is read, and if it is unreadable.
         start_id: the id of that event.
         unscored: the models for which the coordinator has no evaluation of this site, by round.
         caught_up: is set when the events that were stored at the start are read.

@@ -17,7 +17,7 @@ from fedbus.agents.runtime.gateway_connection import patiently
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.sites.context import SiteContext
-from fedbus.tools.sites.outdated import unreadable_error
+from fedbus.tools.sites.learner import unreadable_error
 
 
 class ObjectDownloader:

@@ -76,6 +76,7 @@ async def serve_site(
 
     Raises:
         GatewayRefusedError: the token is wrong or revoked, or the address has no gateway for sites.
+        OtherVersionError: the gateway has another version.
         SiteProblemError: the site cannot take part in its only run, or that run has failed.
         DiskFullError: the site has to wait for space, and start again. An OSError can mean the same.
     """
@@ -190,7 +191,7 @@ async def _introduce(gateway: SiteGateway, *, is_known: bool, before_waiting: Ca
             if is_known:
                 await pause(error.message)
                 continue
-            hint = "check the address; if it is right, the coordinator has to check its proxy, or upgrade fedbus"
+            hint = "check the address; if it is right, the coordinator has to check its proxy"
             refusal = GatewayRefusedError(error.message, hint=hint)
         except GatewayUnreachableError as error:
             await pause(error.message)

@@ -77,8 +77,7 @@ class SummaryOffer:
             with contextlib.suppress(PausedError):
                 await self._send_summary()
         status = SiteStatus(withheld=withheld, budget=self._budget())
-        # The stored status is None at gateways of earlier versions, which cannot keep one.
-        if self._stored_status not in (None, status):
+        if self._stored_status != status:
             await self._site.gateway.send_status(status)
             self._stored_status = status
 

@@ -7,15 +7,12 @@ from collections.abc import Sequence
 from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.protection import OWN_HELPER
-from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteState
+from fedbus.agents.core.schemas.real_users import PROBLEMS, REFUSED_VERSIONS, SiteState
 from fedbus.agents.core.schemas.run_config import default_decay
 from fedbus.bus.client import Bus
 from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.tools.views.refusals import refusal_of
 from fedbus.tools.views.run import RunView
-
-_OF_EARLIER_RULES = ("one_class", "no_events")
-"""Problems of a site of 9026a199, for which later versions have ways on."""
 
 
 async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
@@ -23,9 +20,8 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
     if view.started is None or not view.awaited_users:
         return []
     invited = await site_states(bus)
-    states = {site.site: site.state for site in invited}
-    # A site that is not listed has no valid token.
-    reasons = {name: _why_absent(view, name, states.get(name, "revoked")) for name in view.awaited_users}
+    states = {site.site: site for site in invited}
+    reasons = {name: _why_absent(view, name, states.get(name)) for name in view.awaited_users}
     absent = [name for name, reason in reasons.items() if reason]
     lines = [f"waiting for {name}: {reasons[name]}" for name in absent]
     if refusal := refusal_of(view):
@@ -66,19 +62,17 @@ def _way_without(
     ]
 
 
-def _why_absent(view: RunView, name: str, state: str) -> str:
-    """Return why a site cannot answer and what helps, or "" if it can answer.
-
-    ``state`` is "revoked" for a site without a valid token, and "away" for one that is not connected.
-    """
+def _why_absent(view: RunView, name: str, site: SiteState | None) -> str:
+    """Return why a site cannot answer and what helps, or "" if it can. ``site`` is None if it is not invited."""
     joined = view.real_users[name].joined
-    if state == "revoked":
+    if site is None or site.state == "revoked":
         return f"{PROBLEMS['revoked']}; for a new one: fedbus site invite {name}"
+    if site.version:
+        return REFUSED_VERSIONS[site.version]
+    state = site.state
     if joined and joined.problem == "inexact" and state != "away":
         # The causes of all such sites are listed together.
         return ""
-    if joined and joined.problem in _OF_EARLIER_RULES and not joined.fit and view.has.coefficients:
-        return f"{joined.reason}; it can take part after an upgrade of fedbus (docs/sites/join.md#upgrade)"
     if joined and joined.problem in ("undecided", "declined"):
         # The site's operator has not approved the run. The site may be disconnected as well.
         away = f", and {PROBLEMS['away']}" if state == "away" else ""

@@ -11,7 +11,6 @@ from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.runtime.heartbeats import DELAY, OWN, reasons_in
 from fedbus.bus.escapes import escaped
 from fedbus.bus.stream.dead_letters import DeadLetter
-from fedbus.data.wording import number_of
 from fedbus.tools.status.needs import REPLACEABLE
 from fedbus.tools.system import AGENTS
 
@@ -50,7 +49,7 @@ NO_RESPONDING_CLIENT = Obstacle(
 NO_MASKING_CLIENT = Obstacle(
     kind="client",
     problem="every connected client has refused this run, or lacks secure aggregation, or has a token for another run",
-    advice="read why in the clients' logs or tabs, upgrade fedbus there, or start another client",
+    advice="read why in the clients' logs or tabs, or start another client",
     command=START_CLIENT,
 )
 NO_WILLING_CLIENT = Obstacle(
@@ -147,12 +146,11 @@ def no_storage(problem: str) -> Obstacle:
 
 def delays_of(beats: Iterable[Heartbeat], run: str | None = None) -> list[Obstacle]:
     """Describe why labellers wait: for one run, or for all. Then each text begins with the name of its run."""
-    # Older labellers do not name the run. Their reasons have an empty name and may concern any run.
     delays = {delay for beat in beats for delay in reasons_in(beat.state, DELAY).items()}
     obstacles = []
     for name, reason in sorted(delays):
-        if run is None or name in (run, ""):
-            prefix = f"{name}: " if name and run is None else ""
+        if run in (None, name):
+            prefix = f"{name}: " if run is None else ""
             problem = f"{prefix}labelling does not advance"
             obstacles.append(Obstacle(kind="labelling", who="labeller", problem=problem, reason=escaped(reason)))
     return obstacles
@@ -189,10 +187,3 @@ def failing_client(reason: str) -> Obstacle:
         advice="remove the cause, or start another client",
         command=START_CLIENT,
     )
-
-
-def with_outdated(no_client: Obstacle, outdated: int) -> Obstacle:
-    """Add to the lack of clients that the gateways have refused some for their version."""
-    verb = "was" if outdated == 1 else "were"
-    refused = f"{number_of(outdated, 'clients')} with an outdated version {verb} refused"
-    return no_client.model_copy(update={"problem": f"{no_client.problem} ({refused}: upgrade fedbus there)"})

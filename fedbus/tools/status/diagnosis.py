@@ -11,17 +11,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.runtime.heartbeats import (
-    CRASHED,
-    DECLINED,
-    FAILING,
-    LEFT_OUT,
-    OUTDATED,
-    OWN,
-    SILENT,
-    STORAGE,
-    reasons_in,
-)
+from fedbus.agents.runtime.heartbeats import CRASHED, DECLINED, FAILING, LEFT_OUT, OWN, SILENT, STORAGE, reasons_in
 from fedbus.agents.runtime.process import HEARTBEAT_S, edge_of
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -184,8 +174,7 @@ class Diagnosis:
         clients = self.liveness.clients()
         # The clients at the gateway of an edge site are not counted.
         if clients == 0 and not self.liveness.present(EDGE):
-            outdated = self.liveness.count(OUTDATED)
-            return [advice.with_outdated(self.no_client, outdated) if outdated else self.no_client]
+            return [self.no_client]
         if clients and clients == self.liveness.count(SILENT) and not self.liveness.present(EDGE):
             return [advice.NO_RESPONDING_CLIENT]
         if clients and clients == self.liveness.count(f"{LEFT_OUT} {view.run}"):

@@ -29,6 +29,7 @@ from fedbus.agents.core.client_protocol.messages import (
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted, TaskAssigned
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
@@ -244,7 +245,7 @@ async def talking(
     """Connect a client; with ``welcome``, wait until the gateway accepts it."""
     async with connect(gateway.socket_url, compression=None, **options) as socket:
         talk = Talk(socket)
-        await talk.send(Hello(protocol=1, token=token, client=name, engine="test", resume=resume))
+        await talk.send(Hello(protocol=PROTOCOL_VERSION, token=token, client=name, engine="test", resume=resume))
         if welcome:
             assert (await talk.receive()).type == "welcome"
         yield talk
@@ -277,7 +278,7 @@ async def refused(gateway: Gateway, token: str, name: str = "other") -> str:
     """Return the code with which the gateway refuses a client."""
     async with connect(gateway.socket_url, compression=None) as socket:
         talk = Talk(socket)
-        await talk.send(Hello(protocol=1, token=token, client=name, engine="test"))
+        await talk.send(Hello(protocol=PROTOCOL_VERSION, token=token, client=name, engine="test"))
         error: ErrorMessage = await talk.receive_a(ErrorMessage)
         assert await talk.closed_with() == 1008
         return error.code

@@ -39,7 +39,7 @@ class Client:
         """Send hello, and start to send heartbeats: WebSocket pings do not count."""
         address = self.url.replace("http", "ws", 1) + "/ws"
         self.socket = await websockets.connect(address, compression=None)
-        hello = {"protocol": 1, "token": self.token, "client": self.name, "engine": "documented/1.0"}
+        hello = {"protocol": 5, "token": self.token, "client": self.name, "engine": "documented/1.0"}
         await self.send("hello", **hello, **dict.fromkeys(self.abilities, True), resume=list(self.tasks))
         self.welcome = await self.receive("welcome")
         self.tasks = {lease: self.tasks[lease] for lease in self.welcome["resumed"]}

@@ -22,6 +22,7 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadBegin,
     UploadOffset,
 )
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.bus.process.tasks import background
 from tests.broker.gateway.conftest import Talk
 
@@ -62,7 +63,7 @@ async def _attack(url: str, token: str, name: str, kind: Kind, size: int, welcom
         with contextlib.suppress(OSError, TimeoutError, websockets.WebSocketException):
             async with connect(url, compression=None, close_timeout=PAUSE_S) as socket:
                 talk = Talk(socket)
-                await talk.send(Hello(protocol=1, token=token, client=name, engine="test"))
+                await talk.send(Hello(protocol=PROTOCOL_VERSION, token=token, client=name, engine="test"))
                 await talk.receive()
                 welcome.set()
                 async with background(_pings(talk)):

@@ -84,40 +84,6 @@ async def submitted(gateway: Gateway, count: int) -> list[UpdateSubmitted]:
     return await gateway.events(UpdateSubmitted)
 
 
-async def test_a_client_stops_if_the_gateway_is_too_old_for_its_hello(
-    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def parse(_text: str) -> ClientMessage:
-        """Answer as a gateway that does not know this field."""
-        raise ProtocolError("bad_message", "hello.speed: Extra inputs are not permitted")
-
-    monkeypatch.setattr(gateway_core, "parse_client_message", parse)
-    async with asyncio.timeout(20):
-        with pytest.raises(GatewayRefusedError, match=f"{gateway.socket_url} runs an older fedbus than this client"):
-            await Client(Address(gateway.url), "one", ScriptedTrainer()).run()
-
-
-@pytest.mark.parametrize("unknown", [("protection",), ("protection", "methods")])
-async def test_a_client_joins_a_gateway_that_does_not_know_its_newest_fields_unless_it_needs_protection(
-    gateway: Gateway, unknown: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    parse_now = gateway_core.parse_client_message
-
-    def parse(text: str) -> ClientMessage:
-        if any(f'"{field}"' in text for field in ("weights", "class_sums", *unknown)):
-            raise ProtocolError("bad_message", "there is no such field")
-        return parse_now(text)
-
-    monkeypatch.setattr(gateway_core, "parse_client_message", parse)
-    await gateway.assign("u0")
-    trainer = ScriptedTrainer()
-    trainer.may_finish.set()
-    async with background(Client(Address(gateway.url), "native", trainer).run()):
-        assert [event.user for event in await submitted(gateway, 1)] == ["u0"]
-    with pytest.raises(GatewayRefusedError, match="runs an older fedbus"):
-        await Client(Address(gateway.url), "careful", trainer, needs_protection=True).run()
-
-
 async def test_a_client_does_one_task_after_another(gateway: Gateway) -> None:
     users = [f"u{index}" for index in range(12)]
     await gateway.assign(*users)

@@ -13,6 +13,7 @@ from websockets.asyncio.client import ClientConnection, connect
 from fedbus.agents.core.client_protocol.connections import PUSHED_REMEMBERED, ClientSession
 from fedbus.agents.core.client_protocol.frames import frames_of, parse_server_message
 from fedbus.agents.core.client_protocol.messages import MAX_GIVEN_BYTES, Assignment, Hello, Ready, Welcome
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import Ref
 from tests.broker.gateway.conftest import DEADLINE_S, Gateway, serving
@@ -22,7 +23,9 @@ from tests.support.builders import ref_of
 @contextlib.asynccontextmanager
 async def taking(gateway: Gateway, *, objects: bool = True) -> AsyncIterator[ClientConnection]:
     async with connect(gateway.socket_url, compression=None) as socket:
-        await socket.send(Hello(protocol=1, client="one", engine="test", objects=objects).model_dump_json())
+        await socket.send(
+            Hello(protocol=PROTOCOL_VERSION, client="one", engine="test", objects=objects).model_dump_json()
+        )
         assert isinstance(parse_server_message(str(await socket.recv())), Welcome)
         yield socket
 
@@ -62,7 +65,7 @@ async def test_a_large_model_is_not_pushed(gateway: Gateway) -> None:
 
 def _connection(**fields: Any) -> ClientSession:
     # These tests send no frames, so the rate limit is not used.
-    return ClientSession(rate_limit=None, hello=Hello(protocol=1, client="one", engine="test", **fields))  # type: ignore[arg-type]
+    return ClientSession(rate_limit=None, hello=Hello(protocol=PROTOCOL_VERSION, client="one", engine="test", **fields))  # type: ignore[arg-type]
 
 
 def _ref(number: int, size: int = 1) -> Ref:

@@ -10,7 +10,7 @@ import httpx2
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from fedbus.agents.core.client_protocol.vocabulary import REVISION
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.rounds.helper_rules import SummedRound, statement_for
 from fedbus.agents.core.schemas.events import HelperJoined, MasksSummed, RoundClosed, RunFinished, SealsChecked
@@ -110,13 +110,12 @@ async def test_a_helpers_token_allows_only_its_own_part(bus: Bus, tmp_path: Path
     async with serving(bus, tmp_path, protected_config(), parameters=4) as gateway, reading(gateway, token) as http:
         await bus.publish(gateway.started.model_copy(update={"run": "plain", "config": config()}))
         statuses = {
-            f"/helpers/north/runs?revision={REVISION}": 200,
-            f"/helpers/north/runs?revision={REVISION - 1}": 400,
+            f"/helpers/north/runs?protocol={PROTOCOL_VERSION}": 200,
             "/runs/shop/events": 200,
             f"/objects/{gateway.started.artifacts.sha256}": 200,
             f"/objects/{of_no_run.sha256}": 404,
             "/runs/plain/events": 404,
-            "/helpers/own/runs": 403,
+            f"/helpers/own/runs?protocol={PROTOCOL_VERSION}": 403,
             f"/objects/{gateway.base.sha256}": 404,
             **dict.fromkeys(("/runs", "/clients", "/metrics", "/runs/shop/schema"), 403),
         }

@@ -23,6 +23,7 @@ from fedbus.agents.core.client_protocol.messages import Hello
 from fedbus.agents.core.client_protocol.rights import EVENT_KINDS, Kind
 from fedbus.agents.core.schemas import events
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.visitors import VisitorSpec
 from fedbus.agents.gateway.service import running_gateway
@@ -254,7 +255,13 @@ async def test_lists_and_tasks(world: World) -> None:
             async with connect(f"ws://{http.base_url.netloc.decode()}/ws") as socket:
                 talk = Talk(socket)
                 await talk.send(
-                    Hello(protocol=1, token=holder.token, client=f"client{number}", engine="test", protection=True)
+                    Hello(
+                        protocol=PROTOCOL_VERSION,
+                        token=holder.token,
+                        client=f"client{number}",
+                        engine="test",
+                        protection=True,
+                    )
                 )
                 reply = await talk.receive()
                 assert reply.type == "welcome" if holder.may("tasks") else reply.code == "role", holder
@@ -349,7 +356,8 @@ async def test_objects_of_open_runs(world: World) -> None:
         await check_objects(http, world)
         summary = b'{"rows": 400}'
         headers = world.holder("site").headers | {"Content-Type": "application/json"}
-        assert (await http.post("/site/summary", content=summary, headers=headers)).status_code == 201
+        path = f"/site/summary?protocol={PROTOCOL_VERSION}"
+        assert (await http.post(path, content=summary, headers=headers)).status_code == 201
         for holder in world.holders:
             response = await http.get(f"/objects/{builders.ref_of(summary).sha256}", headers=holder.headers)
             assert response.status_code == (200 if holder.may(KIND_OF["summary"]) else 404), holder

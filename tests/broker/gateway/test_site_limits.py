@@ -3,12 +3,15 @@
 import asyncio
 import contextlib
 
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.gateway.routes.sites import MAX_POSTS
 from fedbus.agents.gateway.transport import access
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
 from tests.broker.gateway.conftest import reading, serving
 from tests.support.builders import config
+
+SUMMARY = f"/site/summary?protocol={PROTOCOL_VERSION}"
 
 
 async def test_open_downloads_and_messages_of_a_site_are_limited(bus, tmp_path, monkeypatch):
@@ -31,9 +34,9 @@ async def test_open_downloads_and_messages_of_a_site_are_limited(bus, tmp_path, 
         assert [each.status_code for each in downloads] == [200, 200, 429]
 
         async def is_refused():
-            post = http.post("/site/summary", content=endless(), headers={"Content-Type": "application/json"})
+            post = http.post(SUMMARY, content=endless(), headers={"Content-Type": "application/json"})
             await stack.enter_async_context(background(post))
-            return (await http.post("/site/summary", json={})).status_code == 429
+            return (await http.post(SUMMARY, json={})).status_code == 429
 
-        assert (await http.post("/site/summary", json={})).status_code == 201
+        assert (await http.post(SUMMARY, json={})).status_code == 201
         assert any([await is_refused() for _ in range(5 * MAX_POSTS)])

@@ -29,6 +29,7 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadRejected,
 )
 from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import METRICS, PARAMETERS, Gateway, Talk, serving, talking, update
@@ -299,11 +300,8 @@ async def test_a_client_can_have_or_request_a_limited_number_of_tasks(gateway: G
 @pytest.mark.parametrize(
     ("hello", "code"),
     [
-        (Hello(protocol=1, token="wrong", client="c", engine="e"), "token"),
-        (Hello(protocol=1, client="c", engine="e"), "token"),
-        (Hello(protocol=2, token="secret", client="c", engine="e"), "version"),
-        # The hello of an outdated client, which lacks the field `speed`.
-        ('{"type":"hello","protocol":1,"token":"secret","client":"c","engine":"synthetic native"}', "version"),
+        (Hello(protocol=PROTOCOL_VERSION, token="wrong", client="c", engine="e"), "token"),
+        (Hello(protocol=PROTOCOL_VERSION, client="c", engine="e"), "token"),
         (Ping(), "hello"),
     ],
 )
@@ -317,7 +315,7 @@ async def test_an_invalid_hello_is_refused(bus: Bus, tmp_path: Path, hello: Hell
 
 async def test_a_second_hello_is_refused(bus: Bus, tmp_path: Path) -> None:
     async with serving(bus, tmp_path, join_token="secret") as gateway, talking(gateway, token="secret") as talk:
-        await talk.send(Hello(protocol=1, token="secret", client="one", engine="e"))
+        await talk.send(Hello(protocol=PROTOCOL_VERSION, token="secret", client="one", engine="e"))
         assert (await talk.receive_a(ErrorMessage)).code == "twice"
 
 

@@ -29,6 +29,7 @@ from fedbus.agents.core.client_protocol.messages import (
 )
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import UpdateSubmitted
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.bus.client import Bus
 from tests.broker.gateway.conftest import METRICS, Gateway, Talk, serving, talking
 
@@ -97,7 +98,7 @@ async def test_many_simultaneous_updates_are_accepted(gateway: Gateway) -> None:
     await gateway.assign(*users)
     async with connect(gateway.socket_url, compression=None) as socket:
         talk = Talk(socket)
-        await talk.send(Hello(protocol=1, client="one", engine="test", several=True))
+        await talk.send(Hello(protocol=PROTOCOL_VERSION, client="one", engine="test", several=True))
         await talk.receive_a(Welcome)
         done: set[str] = set()
         await talk.send(Ready(tasks=len(users)))

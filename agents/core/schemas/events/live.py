@@ -71,7 +71,7 @@ class TakenSeat(Frozen):
     """The process that is connected with the token of a site."""
 
     token: Name = Field(description="ID of the token")
-    process: str = Field(max_length=MAX_PROCESS_ID, description="random ID of the process; empty for earlier versions")
+    process: str = Field(max_length=MAX_PROCESS_ID, description="random ID of the process; empty if it sent none")
     silent_s: float = Field(description="seconds since its last message")
 
 

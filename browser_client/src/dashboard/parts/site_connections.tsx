@@ -3,7 +3,7 @@
  * events.
  */
 import type { JSX } from 'preact';
-import { WITHHELD } from '../../schemas/generated/events';
+import { REFUSED_VERSIONS, WITHHELD } from '../../schemas/generated/events';
 import type { SiteState } from '../../schemas/generated/gateway';
 import { useModel } from '../context';
 import { asSentence, quantity } from '../format';
@@ -32,11 +32,12 @@ export function tally(states: readonly (string | undefined)[]): string {
 }
 
 /**
- * Describe what a site has yet to approve, or has refused. `withheld` is the code of the reason why it does not send
- * its summary. `undecided` and `declined` count open runs.
+ * Describe what keeps a site from taking part. `withheld` is the code of the reason why it does not send its summary.
+ * `undecided` and `declined` count open runs.
  */
-function openDecisions({ withheld, undecided, declined }: Omit<SiteState, 'site' | 'state'>): string[] {
+function hindrances({ version, withheld, undecided, declined }: Omit<SiteState, 'site' | 'state'>): string[] {
   const texts = [];
+  if (version) texts.push(REFUSED_VERSIONS[version]);
   if (withheld) texts.push(`its newest summary ${WITHHELD[withheld]}`);
   if (undecided > 0) texts.push(`it has yet to decide on ${quantity(undecided, 'runs')}`);
   if (declined > 0) texts.push(`it has refused ${quantity(declined, 'runs')}`);
@@ -53,7 +54,7 @@ export function InvitedSites(): JSX.Element | null {
         {sites.map(({ site, state, ...details }) => (
           <li key={site}>
             <b>{site}</b> <Chip kind={state}>{details.expired ? 'expired' : state}</Chip>
-            {openDecisions(details).map((text) => (
+            {hindrances(details).map((text) => (
               <small key={text}> {asSentence(text)}</small>
             ))}
           </li>

@@ -24,7 +24,7 @@ interface RunPreview {
   readonly gpu_bytes: number;
 }
 
-/** A run with visitors. Gateways of earlier versions tell neither `input` nor `bytes`. */
+/** A run with visitors. `input` and `bytes` are missing if their request has failed. */
 export interface Preview {
   /** The base of the gateway's paths. */
   readonly gateway: string;

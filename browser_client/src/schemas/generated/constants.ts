@@ -2,7 +2,7 @@
 /** Values that must be the same in Python and in the page. */
 
 /** Version of the protocol between gateway and clients. */
-export const PROTOCOL_VERSION = 1;
+export const PROTOCOL_VERSION = 5;
 /** The name of a run, user or client. */
 export const NAME = /^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$/;
 /** Roles of tokens. Each includes the ones before it. */

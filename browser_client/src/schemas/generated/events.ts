@@ -42,6 +42,11 @@ export const WITHHELD = {
   declined: 'is refused by the site',
   held_back: 'is held back, because the data have changed',
 };
+/** Why a gateway does not let a site connect. */
+export const REFUSED_VERSIONS = {
+  older: 'it is refused for its older version of fedbus; its own log has the command that upgrades it',
+  newer: 'it is refused for its newer version of fedbus; upgrade the coordinator',
+};
 /** Why a real user does not train, or sends no scores. */
 export const PROBLEMS = {
   missing_column: 'it lacks or withholds a column',

@@ -75,6 +75,7 @@ export const SiteState = record({
   site: text(),
   state: literal('connected', 'away', 'revoked'),
   expired: withDefault(flag, false),
+  version: optional(literal('older', 'newer')),
   withheld: optional(literal('undecided', 'declined', 'held_back')),
   budget: optional(SiteBudget),
   undecided: withDefault(integer(0), 0),

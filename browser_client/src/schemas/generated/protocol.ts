@@ -73,7 +73,7 @@ export type UploadRejected = Checked<typeof UploadRejected>;
 /** The gateway accepts the client. */
 export const Welcome = record({
   type: literal('welcome'),
-  protocol: withDefault(integer(0), 1),
+  protocol: withDefault(integer(0), 5),
   heartbeat_s: real,
   lease_s: real,
   chunk_bytes: withDefault(integer(1), 524_288),
@@ -178,7 +178,6 @@ export interface Hello {
   readonly speed?: number | null;
   readonly several?: boolean;
   readonly objects?: boolean;
-  readonly methods?: boolean;
   readonly protection?: boolean;
   readonly visitor?: boolean;
   readonly class_sums?: boolean;

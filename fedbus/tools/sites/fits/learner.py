@@ -31,8 +31,7 @@ from fedbus.tools.sites.fits.admission import admission_of
 from fedbus.tools.sites.fits.contributor import GuardedContributor
 from fedbus.tools.sites.fits.guards import check_total
 from fedbus.tools.sites.fits.reading import read_rows
-from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained
-from fedbus.tools.sites.outdated import unreadable_error
+from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, unreadable_error
 from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
 from fedbus.tools.sites.released_subsets import AskedRows, ReleasedSubsets
 

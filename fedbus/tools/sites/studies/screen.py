@@ -29,8 +29,7 @@ from fedbus.statistics.studies.plan import (
     ValidationEntry,
 )
 from fedbus.statistics.studies.registry import analysis_of
-from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.tools.sites.outdated import unreadable_error
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup, unreadable_error
 from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.plain_words import PlainWords, cell_in_words, name_in_words, number_in_words
 

@@ -1,4 +1,4 @@
-"""Sites and helpers tell the gateway's answers from those of a proxy, and read those of a later version."""
+"""Sites and helpers tell the gateway's answers from those of a proxy and of another version."""
 
 from __future__ import annotations
 
@@ -10,12 +10,14 @@ from collections.abc import AsyncIterator, Callable
 import httpx2
 import pytest
 
+from fedbus.agents.helper.gateway import Gateway
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.schemas.events import RunFinished, UpdateRejected, UserJoined
 from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
 from fedbus.agents.gateway.transport.access import refusal
 from fedbus.agents.runtime.address import GatewayUnreachableError
-from fedbus.agents.runtime.gateway_connection import RequestRefusedError
+from fedbus.agents.runtime.gateway_connection import OtherVersionError, RequestRefusedError
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import new_event
@@ -35,9 +37,12 @@ def response(status: int, body: bytes, media_type: str = "text/plain") -> httpx2
     return httpx2.Response(status, content=blocks(), headers={"Content-Type": media_type, "Location": "/login"})
 
 
+def mocked(respond: Callable[[httpx2.Request], httpx2.Response]) -> httpx2.AsyncClient:
+    return httpx2.AsyncClient(base_url="http://gateway", transport=httpx2.MockTransport(respond))
+
+
 def site_gateway(respond: Callable[[httpx2.Request], httpx2.Response]) -> SiteGateway:
-    http = httpx2.AsyncClient(base_url="http://gateway", transport=httpx2.MockTransport(respond))
-    return SiteGateway(http, [].append)
+    return SiteGateway(mocked(respond), [].append)
 
 
 def event_json(data: Payload) -> dict:
@@ -74,8 +79,8 @@ async def test_the_refusals_of_the_gateway_are_recognised_however_long_they_are(
         assert raised.value.status == written.status_code
 
 
-async def test_a_site_waits_for_a_change_of_a_list_that_has_later_fields() -> None:
-    body, known = b'{"site":"bern","runs":["heart"],"revision":7,"later":1}', []
+async def test_a_site_waits_for_a_change_of_its_list() -> None:
+    body, known = b'{"site":"bern","runs":["heart"],"protocol":%d}' % PROTOCOL_VERSION, []
 
     def respond(request: httpx2.Request) -> httpx2.Response:
         known.append(request.url.params.get("known"))
@@ -86,12 +91,11 @@ async def test_a_site_waits_for_a_change_of_a_list_that_has_later_fields() -> No
     assert known == [None, hashlib.sha256(body).hexdigest()]
 
 
-async def test_a_site_reads_past_later_events_and_logs_each_rejection_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_site_reads_past_unreadable_events_and_logs_each_rejection_once(caplog: pytest.LogCaptureFixture) -> None:
     rejected = UpdateRejected(
         run="heart", round=3, user="bern", attempt="s17", code="norm", reason="it is absurdly large", client="bern"
     )
     events = [event_json(JOINED) | {"type": "fedbus.noise.added"}, event_json(rejected), event_json(FINISHED)]
-    events[-1]["data"]["later"] = {"epsilon": 1}
     feed = RunFeed(site_gateway(lambda _: feed_of(events)), "heart")
     with caplog.at_level(logging.INFO):
         async with background(feed.read()):
@@ -113,18 +117,9 @@ async def test_a_site_notices_that_another_event_has_the_sequence_of_its_newest_
         await feed.check_history()
 
 
-async def test_a_site_ignores_later_frames() -> None:
-    received = ['{"type":"approve"}', '[{"type":"approve"},{"type":"pong","later":1}]']
-
-    class Wire:
-        async def recv(self) -> str:
-            return received.pop(0)
-
-    socket = SiteSocket(Wire(), site_gateway(lambda _: response(503, b"")))
-    assert await socket.recv() == '[{"type":"pong"}]'
-
-
-async def test_a_site_refuses_a_coordinator_of_an_earlier_revision() -> None:
-    gateway = site_gateway(lambda _: response(200, b'{"site":"bern","runs":[],"revision":3}', "application/json"))
-    with pytest.raises(FedbusError, match="the coordinator has an earlier version"):
-        await gateway.site_runs()
+async def test_a_released_gateway_which_refuses_nobody_is_told_to_upgrade() -> None:
+    site = site_gateway(lambda _: response(200, b'{"site":"bern","runs":[],"summary":null,"revision":3}'))
+    helper = Gateway(mocked(lambda _: response(200, b'{"runs":[]}')), "north")
+    for request in (site.site_runs(), helper.runs(None)):
+        with pytest.raises(OtherVersionError, match="the coordinator must upgrade"):
+            await request

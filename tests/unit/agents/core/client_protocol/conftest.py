@@ -15,6 +15,7 @@ from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import Assignment, Hello, Ready, UploadBegin, UploadCommit
 from fedbus.agents.core.schemas.events import Payload
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
@@ -89,7 +90,7 @@ class Driver:
         """Connect a client with a valid token, for all runs or only for ``run``."""
         connection = self.core.presence.connected(address)
         hello = Hello(
-            protocol=1,
+            protocol=PROTOCOL_VERSION,
             client=name,
             engine=engine,
             resume=resume,
@@ -109,7 +110,7 @@ class Driver:
 
     def deliver(self, *tasks: int, attempt: int = 1, now: float = NOW) -> None:
         """Let the broker deliver tasks, given by their index."""
-        self.core.lease_fetched([Delivery(self.tasks[task], attempt) for task in tasks], now)
+        self.core.pool.lease_fetched([Delivery(self.tasks[task], attempt) for task in tasks], now)
 
     def assign(self, connection: ClientSession, task: int = 0) -> str:
         """Assign a task to the client and return the lease's name."""

@@ -12,6 +12,7 @@ from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import Hello, ProtocolError
 from fedbus.agents.core.client_protocol.seats import KEPT_S, Seats
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from tests.unit.agents.core.client_protocol.conftest import NOW, Driver
 
 
@@ -23,7 +24,12 @@ class Registry(ClientRegistry):
     def refusal(self, name: str, grant: Grant, address: str = "home", now: float = NOW) -> str | None:
         """Connect a client, and return the code of its refusal, if any."""
         try:
-            self.admit(self._presence.connected(address), Hello(protocol=1, client=name, engine="test"), grant, now)
+            self.admit(
+                self._presence.connected(address),
+                Hello(protocol=PROTOCOL_VERSION, client=name, engine="test"),
+                grant,
+                now,
+            )
         except ProtocolError as error:
             return error.code
         return None

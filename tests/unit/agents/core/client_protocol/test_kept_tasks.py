@@ -37,7 +37,7 @@ def test_a_task_that_was_in_the_way_goes_to_the_next_client_at_once(waiting: Dri
 
 def test_kept_tasks_return_gradually_and_are_not_delivered_again_meanwhile(waiting: Driver) -> None:
     deliveries = [Delivery(waiting.publish(assigned(f"user{number}"))) for number in range(RETURNED_AT_ONCE + 1)]
-    waiting.core.lease_fetched(deliveries, NOW)
+    waiting.core.pool.lease_fetched(deliveries, NOW)
     now = NOW + ACK_WAIT_S / 3
     waiting.core.tick(now)
     done = waiting.effects()
@@ -57,7 +57,7 @@ def test_a_kept_task_of_a_run_that_has_ended_is_acknowledged(waiting: Driver) ->
 
 def test_a_task_is_not_kept_before_it_is_known_which_clients_are_too_old_for_its_run(waiting: Driver) -> None:
     delivery = Delivery(waiting.publish(assigned("u0").model_copy(update={"run": "unread"}), reads=False))
-    waiting.core.lease_fetched([delivery], NOW)
+    waiting.core.pool.lease_fetched([delivery], NOW)
     assert waiting.only(effects.ReturnTask) == effects.ReturnTask(delivery, RETURN_EVERY_S)
 
 
@@ -75,7 +75,7 @@ def test_a_task_with_a_holder_goes_only_to_that_token_and_an_absent_holder_delay
     locked, awake = (Delivery(driver.publish(task)) for task in tasks)
     driver.effects()
 
-    driver.core.lease_fetched([locked, awake], NOW)
+    driver.core.pool.lease_fetched([locked, awake], NOW)
 
     done = driver.effects()
     sent = [each for each in done if isinstance(each, effects.SendMessage) and isinstance(each.message, Assignment)]

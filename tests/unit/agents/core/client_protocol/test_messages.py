@@ -22,6 +22,7 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadCommit,
     WholeUpdate,
 )
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import LARGEST_COUNT, LARGEST_FLOAT, LONGEST_S, MAX_LOSSES, UpdateMetrics
 from fedbus.bus.schemas.values import MAX_CLASSES, MAX_EXAMPLES_PER_USER
 from tests.support.builders import assigned
@@ -39,7 +40,13 @@ LARGEST = UpdateMetrics(
 @pytest.mark.parametrize(
     "message",
     [
-        Hello(protocol=1, client="c" * 64, token="1" * 256, engine="e" * 64, resume=("7" * 250,) * MAX_SLOTS),
+        Hello(
+            protocol=PROTOCOL_VERSION,
+            client="c" * 64,
+            token="1" * 256,
+            engine="e" * 64,
+            resume=("7" * 250,) * MAX_SLOTS,
+        ),
         UploadCommit(lease="a", upload=1, metrics=LARGEST),
         TaskFailed(lease="a", reason="1,:" * 166),
     ],
@@ -72,7 +79,7 @@ def test_the_largest_whole_update_is_accepted() -> None:
     ],
 )
 def test_messages_that_take_long_to_parse_are_rejected(fields: dict[str, object], problem: str) -> None:
-    text = json.dumps({"type": "hello", "protocol": 1, "client": "one", "engine": "test"} | fields)
+    text = json.dumps({"type": "hello", "protocol": PROTOCOL_VERSION, "client": "one", "engine": "test"} | fields)
     with pytest.raises(ProtocolError, match=problem):
         parse_client_message(text)
 

@@ -47,13 +47,15 @@ def test_no_task_is_fetched_for_a_client_that_cannot_mask_until_a_plain_round_is
     assert driver.only(effects.ReturnTask).delivery.stored == driver.tasks[0]
     driver.send(driver.connect("new", protection=True), Ready())
     plain = driver.publish(assigned("u0").model_copy(update=OTHER))
-    driver.core.lease_fetched([Delivery(driver.tasks[0], 2), Delivery(plain)], NOW)
+    driver.core.pool.lease_fetched([Delivery(driver.tasks[0], 2), Delivery(plain)], NOW)
     assert takers(driver) == [("new", "run"), ("old", "other")]
 
 
 def test_a_client_that_cannot_mask_gets_no_task_of_a_run_that_the_gateway_has_not_read(driver: Driver) -> None:
     driver.send(driver.connect("old"), Ready())
-    driver.core.lease_fetched([Delivery(driver.publish(assigned("u0").model_copy(update=OTHER), reads=False))], NOW)
+    driver.core.pool.lease_fetched(
+        [Delivery(driver.publish(assigned("u0").model_copy(update=OTHER), reads=False))], NOW
+    )
     assert takers(driver) == []
 
 

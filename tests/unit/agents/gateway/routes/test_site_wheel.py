@@ -15,6 +15,7 @@ from packaging.requirements import Requirement
 from starlette.applications import Starlette
 from starlette.responses import JSONResponse
 
+from fedbus.agents.gateway.routes.site_wheel import OfferedWheel
 from fedbus.agents.core.client_protocol.site_wheel_info import SiteWheelInfo
 from fedbus.agents.gateway.routes import site_wheel
 from fedbus.agents.gateway.routes.site_wheel import pack_site_wheel
@@ -23,7 +24,7 @@ from fedbus.tools.cli.sites import invitation
 
 
 async def test_the_gateway_serves_the_wheel_that_it_names_and_no_other_version() -> None:
-    transport = httpx2.ASGITransport(Starlette(routes=SiteWheelPaths().routes()))
+    transport = httpx2.ASGITransport(Starlette(routes=SiteWheelPaths(OfferedWheel()).routes()))
     async with httpx2.AsyncClient(transport=transport, base_url="http://gateway") as http:
         info = (await http.get("/fedbus-site.json")).json()
         wheel = await http.get(info["file"])
