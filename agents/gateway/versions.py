@@ -36,7 +36,7 @@ class VersionCheck:
     def __init__(self) -> None:
         self.wheel = OfferedWheel()
         self.refused_sites: dict[str, OtherVersion] = {}
-        self._logged: set[tuple[str, int]] = set()
+        self._logged: set[tuple[str, OtherVersion]] = set()
 
     async def check(self, stated: int, grant: Grant, host: str, *, client: str = "", helper: str = "") -> None:
         """Raise AccessRefusedError unless a program has the gateway's version.
@@ -52,7 +52,7 @@ class VersionCheck:
         party, name = _party_of(grant, client, helper)
         if grant.site:
             self.refused_sites[grant.site] = other
-        self._log_once(f"the {party} {name}", stated)
+        self._log_once(f"the {party} {name}", other)
         if other == "newer":
             message = f"this {party} has a newer fedbus than its gateway: the coordinator must upgrade"
         else:
@@ -60,11 +60,11 @@ class VersionCheck:
         # Helpers that state no version repeat a request for ever, unless the refusal is about their token.
         raise AccessRefusedError("role" if party == "helper" and stated == UNSTATED else "version", message)
 
-    def _log_once(self, who: str, stated: int) -> None:
-        if (who, stated) in self._logged or len(self._logged) >= MAX_LOGGED:
+    def _log_once(self, who: str, other: OtherVersion) -> None:
+        if (who, other) in self._logged or len(self._logged) >= MAX_LOGGED:
             return
-        self._logged.add((who, stated))
-        remedy = "it must upgrade fedbus" if stated < PROTOCOL_VERSION else "upgrade this gateway"
+        self._logged.add((who, other))
+        remedy = "it must upgrade fedbus" if other == "older" else "upgrade this gateway"
         log.warning("refused %s for its version: %s", escaped(who), remedy)
 
     async def _how_to_upgrade(self, party: str, host: str) -> str:

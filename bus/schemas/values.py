@@ -47,7 +47,7 @@ class Frozen(BaseModel):
 def optional(default: object, description: str, **limits: Any) -> Any:
     """Return a pydantic field that is left out of JSON while it has its default.
 
-    Earlier versions of fedbus reject unknown fields. This way, they can still read messages that do not use a new one.
+    This way, a new field changes no digest of a stored message that does not use it.
 
     Args:
         limits: pydantic's limits, such as ``ge``.

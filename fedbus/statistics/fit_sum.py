@@ -48,11 +48,8 @@ class SolvedRound:
 
 
 async def _stored(study: SolvedStudy, store: StoreResult) -> StudyEnd:
-    computed = study.result.with_version(installed_version())
-    in_first_format = computed.in_first_format()
-    first = await store(in_first_format)
-    whole = None if computed == in_first_format else await store(computed)
-    return StudyEnd(result=first, whole=whole, analyses=study.analyses, refused=study.refused)
+    result = await store(study.result.with_version(installed_version()))
+    return StudyEnd(result=result, analyses=study.analyses, refused=study.refused)
 
 
 class FitSum(IntegerSum):
@@ -105,7 +102,7 @@ class TableSum(FitSum):
         from fedbus.statistics.fits.model import read_model
         from fedbus.statistics.fits.run_fit import fit_of
         from fedbus.statistics.fits.site_notes import with_site_notes, with_title_for_sites, with_warnings
-        from fedbus.statistics.fits.site_readers import label_conflicts, on_guessing_sites, on_other_labels
+        from fedbus.statistics.fits.site_readers import label_conflicts, on_other_labels
         from fedbus.statistics.studies.differences import differences_among, stopping
 
         if np.abs(total).max() > LARGEST_TOTAL:
@@ -131,5 +128,5 @@ class TableSum(FitSum):
         model = read_model(solved.model)
         if len(answers) > 1 or (model.grouping and model.grouping.users):
             result = with_title_for_sites(result, model)
-        warnings = [*on_guessing_sites(answers), *on_other_labels(answers, {}), *self._start_warnings]
+        warnings = [*on_other_labels(answers, {}), *self._start_warnings]
         return solved._replace(result=with_warnings(result, warnings))

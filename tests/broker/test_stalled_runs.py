@@ -58,5 +58,3 @@ async def test_each_reason_is_reported_once_until_it_no_longer_holds(
         delays["delay next"] = REASON
         await bus.publish(run_started(config(users=1)).model_copy(update={"run": "next"}))
         await wait_for(lambda: reports[2:] == [f"next: labelling does not advance: {REASON}"])
-
-

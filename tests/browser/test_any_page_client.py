@@ -16,8 +16,8 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Route
 
-from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import blank_metrics
 from fedbus.bus.schemas.tokens import id_of
 from tests.browser.any_page import HELPERS, School, Visitor, school_with_site

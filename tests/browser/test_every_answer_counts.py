@@ -15,18 +15,15 @@ import numpy as np
 import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Page, expect
-from websockets.asyncio.client import connect
 
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.trainer import EngineTrainer
-from fedbus.agents.core.client_protocol import frames
 from fedbus.agents.core.client_protocol import messages as m
 from fedbus.agents.core.learning.class_sums import ClassSums
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
 from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, TaskAssigned, UpdateSubmitted
-from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.address import Address

@@ -11,18 +11,15 @@ from urllib.parse import urlsplit
 
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, BrowserContext, Page, Route, WebSocketRoute, expect
+from playwright.async_api import Browser, BrowserContext, Page, Route, expect
 
+from fedbus.agents.core.schemas.events import RunFinished, UpdateSubmitted
 from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.gateway import versions
 from fedbus.agents.gateway.routes import info_paths
-from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UpdateSubmitted
-from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.conftest import CLIENT, WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.tabs import state, tab
-from tests.support.builders import config
-from tests.support.small_data import sources
 from tests.upgrade.releases import WITH_STORED_DATA, unpack
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")

@@ -23,7 +23,6 @@ import psutil
 import pytest
 
 import fedbus
-from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.learning.scores import scores
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
@@ -34,6 +33,7 @@ from fedbus.agents.core.schemas.events import (
     UserEvaluated,
     UserJoined,
 )
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.tools.sites.budget import Ledger
 from fedbus.tools.sites.protections import Protections
 from tests.commands.conftest import Shell

@@ -10,8 +10,7 @@ SITE_WHEEL_PATH = "/fedbus-site.json"
 class SiteWheelInfo(BaseModel, frozen=True):
     """The response to ``GET /fedbus-site.json``.
 
-    An invitation puts these values into a command, so they have no character that a shell would interpret. Fields of
-    later versions are ignored.
+    An invitation puts these values into a command, so they have no character that a shell would interpret.
     """
 
     file: str = Field(pattern=r"^[A-Za-z0-9_.+-]+\.whl$", max_length=255, description="file name and path of the wheel")

@@ -38,7 +38,7 @@ def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate:
         augmentations=steps.augmentations,
         select=steps.select,
         batch_size=steps.batch_size,
-        # Older clients reject ``per_image``, and False leaves it out of the JSON. A special seed in the task tells
+        # The spec's recorded digest lacks ``per_image``, and False leaves it out. A special seed in the task tells
         # clients instead that an image keeps the same augmented copies in all rounds.
         augmentation=training.augmentation.model_copy(update={"per_image": False}),
         time_limit_s=training.time_limit_s,
@@ -50,8 +50,7 @@ def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate:
     )
     if corrects_steps(spec) or spec.ditto:
         # Momentum, weight decay, proximal terms and control variates must skip the running statistics of batch norms,
-        # which are the last ``statistics`` parameters. Older clients reject this field, so it is set only where they
-        # would train wrongly without it.
+        # which are the last ``statistics`` parameters. Other specs lack this field, as their recorded digests do.
         return spec.model_copy(update={"statistics": started.statistics})
     return spec
 

@@ -62,7 +62,7 @@ MAX_TRENDS = 40
 LARGEST_CODE = 9
 """Larger numbers that differ between sites are more likely their doses or years."""
 WARNING = "Warning: "
-"""Begins a note that readers must see before the estimates. Released sites would reject a field for such notes."""
+"""Begins a note that readers must see before the estimates."""
 ON_RULES = "The sites' rules"
 """Begins the warning about the sites' rules. In results of the commit 9026a199, it follows no ``WARNING``."""
 
@@ -323,7 +323,9 @@ class StudyEnd(Frozen):
     """The outcome of a plan."""
 
     result: Ref = Field(description="JSON object (StudyResult): the result or the refusal of each analysis")
-    whole: Ref | None = optional(None, "the same with the figures that earlier sites cannot read, if it has any")
+    whole: Ref | None = optional(
+        None, "only in some stored events: the complete result, while `result` lacks some figures"
+    )
     analyses: Count = Field(description="number of the plan's analyses")
     refused: Count = Field(description="those without a result. If all are refused, the run fails")
 

@@ -178,7 +178,7 @@ class ModelFigures(Frozen):
         if key == ACCURACY.key:
             return self.value
         if key == LOSS.key and self.loss is None:
-            # Events store a negative loss among the named means, because older sites reject it as ``loss``.
+            # Events store a negative loss among the named means, because their field ``loss`` does not allow it.
             return self._stored_means().get(key)
         value: Value = getattr(self, key)
         return value

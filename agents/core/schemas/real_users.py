@@ -211,7 +211,6 @@ class ScoreSums(Frozen):
         "the parts of crowded bins: class, bin, part, examples of the class, other examples. The whole bin is part 1, "
         "and part p has the halves 2p and 2p + 1",
     )
-    # A server that does not know this field then pools only the means, and computes no AUC of just the other sites.
     guarded: GuardedTables | None = optional(None, "in place of the three tables, unless small cells are approved")
 
     @property

@@ -7,9 +7,9 @@ from importlib.metadata import version
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
-from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.rights import kinds_of
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
 

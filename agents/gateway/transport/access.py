@@ -309,7 +309,7 @@ def _version_of(scope: Scope, kind: Kind) -> int | None:
 
     Sites, helpers and researchers' commands need one, and name their process. Pages and people's own programs do not.
     """
-    stated = QueryParams(scope["query_string"]).get(VERSION_PARAMETER, "")
+    stated = QueryParams(scope.get("query_string", b"")).get(VERSION_PARAMETER, "")
     if stated.isdecimal() and len(stated) <= _MAX_VERSION_DIGITS:
         return int(stated)
     return UNSTATED if process_of(scope) or kind in ("site paths", "helper paths") else None

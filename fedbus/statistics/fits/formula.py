@@ -78,7 +78,7 @@ class Formula(Frozen):
 
     inputs: tuple[Variable, ...]
     label: Variable
-    # Released sites know only ``event``, so the two fields after it stay out of the JSON of their families.
+    # The two fields after ``event`` stay out of the JSON of other families, whose digests are recorded.
     event: Variable | None = None
     other_outcomes: dict[str, Variable] = optional({}, "the outcomes beside label and event, by role")
     stated_family: FamilyName | None = optional(None, "the family, unless label and event imply it")

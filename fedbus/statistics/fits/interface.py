@@ -42,10 +42,6 @@ class StudyOutcome(Frozen):
     def with_version(self, version: str) -> Self:
         """Return it with the version of the fedbus that has computed it."""
 
-    @abstractmethod
-    def in_first_format(self) -> Self:
-        """Return it without the fields that sites of c3590a83f would reject."""
-
 
 class SolvedStudy(NamedTuple):
     """A ``StudyEnd`` whose result is not stored yet."""

@@ -23,7 +23,7 @@ from fedbus.statistics.fits.formula import Formula, Rows
 from fedbus.statistics.fits.noisy_state import NoisyState
 
 _WORD_BYTES = 4
-"""Blanks fill a model up to a multiple of this. Recorded digests include them, and earlier sites need them."""
+"""Blanks fill a model up to a multiple of this. Recorded digests include them."""
 
 
 class StepOrigin(Frozen):

@@ -11,20 +11,18 @@ from collections.abc import Iterable, Iterator, Mapping
 from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
 from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.site_readers import UPGRADE
 
 NOT_ADJUSTED = "not adjusted for the {site}"
 _SHOWN_NAMES = 20
 
 
 def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) -> FitResult:
-    """Return the result with further notes, and all warnings first. A site of 9026a199 has no ``FitAnswer``."""
+    """Return the result with further notes, and all warnings first."""
     remarks = defaultdict[RemarkKind, list[Remark]](list)
     for answer in filter(None, answers.values()):
         for remark in answer.remarks:
             remarks[remark.kind].append(remark)
-    outdated = [site for site, answer in answers.items() if answer is None]
-    notes = [*_with_upgrade(result.notes, outdated), *_on_remarks(remarks)]
+    notes = [*result.notes, *_on_remarks(remarks)]
     notes.sort(key=lambda note: not note.startswith(WARNING))
     return result.model_copy(update={"notes": tuple(notes)})
 
@@ -43,23 +41,6 @@ def with_title_for_sites(result: FitResult, model: TableModel) -> FitResult:
     if model.fit != "linear" or basis is None or basis.has_site_intercepts or not basis.has_intercept:
         return result
     return result.model_copy(update={"title": f"{result.title}, {NOT_ADJUSTED.format(site=model.site_noun)}"})
-
-
-def _with_upgrade(notes: tuple[str, ...], outdated: list[str]) -> list[str]:
-    """Name the sites of an earlier version, within the warning about the rules if there is one."""
-    if not outdated:
-        return [*notes]
-    sites = some_of(outdated, _SHOWN_NAMES)
-    upgrade = f"Upgrade fedbus at {sites} ({UPGRADE}), and run the study again."
-    for index, note in enumerate(notes):
-        if note.startswith(WARNING + ON_RULES):
-            warning = f"{note} Sites of an earlier version change or drop rare values by themselves. {upgrade}"
-            return [warning, *notes[:index], *notes[index + 1 :]]
-    note = (
-        f"The earlier version of fedbus at {sites} does not count rows without an outcome, and treats invalid "
-        f"values as missing. To upgrade, see {UPGRADE}."
-    )
-    return [*notes, note]
 
 
 def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:

@@ -20,12 +20,6 @@ def guessing_sites(answers: Answers) -> list[str]:
     return sorted(site for site, answer in answers.items() if not (answer and answer.asks))
 
 
-def on_guessing_sites(answers: Answers) -> list[str]:
-    """Return the warning about such sites, if there are any."""
-    sites = some_of(guessing_sites(answers), _SHOWN_NAMES)
-    return [on_guesses_at(sites)] if sites else []
-
-
 def on_guesses_at(sites: str) -> str:
     """Return the warning about the reader of c3590a83f and earlier commits."""
     return (

@@ -1,6 +1,6 @@
 """Count persons for the first round of a fit whose minimum applies to the total, and find the total's small cells.
 
-Released sites send these counts, so they cannot gain one for dominating values. Each site looks for those itself.
+There is no count of dominating values, because each site looks for those itself.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.data.wording import number_of, one_line, some_of
 from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.site_notes import remarked_columns
-from fedbus.statistics.fits.site_readers import on_guessing_sites, on_other_labels
+from fedbus.statistics.fits.site_readers import on_other_labels
 from fedbus.statistics.studies.descriptions.curves import without_tests
 from fedbus.statistics.studies.differences import differences_in
 from fedbus.statistics.studies.doubts import doubts_in_words, is_among
@@ -126,7 +126,7 @@ def _unless_ids_are_missing(entry: Entry, result: AnalysisResult, run: Circumsta
 
 def _on_readers(study: StudyModel, run: Circumstances) -> list[str]:
     names = {column.name: study.plan.names_of_values(column) for column in study.plan.columns}
-    return [*on_guessing_sites(run.answers), *map(one_line, on_other_labels(run.answers, names))]
+    return [*map(one_line, on_other_labels(run.answers, names))]
 
 
 def _differences(study: StudyModel, indices: Iterable[int], run: Circumstances) -> Iterator[str]:

@@ -47,7 +47,7 @@ class StudyProgress(Frozen):
 class SetAside(Frozen):
     """The server state of a study: what its analyses have set aside for the result, by their index.
 
-    It is kept outside the model, because sites must not learn its small counts, and released sites would reject it.
+    It is kept outside the model, because sites must not learn its small counts.
     """
 
     sums: dict[int, tuple[float, ...]] = Field(default={})

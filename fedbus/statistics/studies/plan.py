@@ -192,8 +192,8 @@ class StudyPlan(Frozen):
     definitions: tuple[tuple[Name, Text], ...] = Field(default=(), max_length=limits.MAX_COLUMNS)
     """The name and the text of each derived variable, for printing.
 
-    A column whose codes have names is here too, with these names as a JSON object. Released sites would reject them in
-    a field of ``DeclaredColumn``.
+    A column whose codes have names is here too, with these names as a JSON object. Stored plans have them here, and
+    approvals name a plan by its digest.
     """
 
     @property

@@ -96,7 +96,7 @@ async def publish_start(
         # because clients will refuse the run's tasks and report the reason.
         manifest = None
     has_labeller = config.labelling.provider != "truth"
-    # Class sums imply a new head, and earlier versions reject the field that says so.
+    # Class sums imply a new head, so their start need not say so.
     may_have_new_head = has_labeller and not config.has_class_sums
     if simulated and sources.incomplete_rows:
         simulated = simulated.model_copy(update={"incomplete_rows": sources.incomplete_rows})

@@ -15,8 +15,6 @@ from fedbus.agents.client.objects import ClientObjects, GatewayUnreachableError
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import EngineTrainer, MalformedObjectError, SyntheticTrainer
 from fedbus.agents.client.trainer import Progress as OnProgress
-from fedbus.agents.core.client_protocol import gateway_core
-from fedbus.agents.core.client_protocol.messages import ClientMessage, ProtocolError
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import Progress, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.runtime.address import Address

@@ -10,11 +10,11 @@ import httpx2
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.rounds.helper_rules import SummedRound, statement_for
 from fedbus.agents.core.schemas.events import HelperJoined, MasksSummed, RoundClosed, RunFinished, SealsChecked
 from fedbus.agents.core.schemas.protection import HelpedRuns
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.helper import gateway as helper
 from fedbus.agents.helper import service
 from fedbus.agents.helper.folder import HelperFolder, stored_runs

@@ -15,8 +15,8 @@ import httpx2
 import pytest
 from websockets.exceptions import InvalidStatus
 
-from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.client_protocol.messages import Hello
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.gateway.routes.client_package import ClientPackage
 from fedbus.agents.gateway.routes.client_paths import ClientInfo
 from fedbus.agents.runtime.bundled_files import PACKAGES
@@ -131,7 +131,11 @@ async def test_every_page_can_load_the_package_without_a_token(bus: Bus, tmp_pat
     ):
         about, script = await http.get("/client.json"), await http.get("/client.js")
         info = ClientInfo(**about.json())
-        assert (info.protocols, set(info.hello), info.origin_allowed) == ((PROTOCOL_VERSION,), set(Hello.model_fields), False)
+        assert (info.protocols, set(info.hello), info.origin_allowed) == (
+            (PROTOCOL_VERSION,),
+            set(Hello.model_fields),
+            False,
+        )
         assert about.headers["cache-control"] == "no-store"
         assert (await http.get("/client.json", headers={"Origin": gateway.url})).json()["origin_allowed"]
         assert (script.text, script.headers["content-encoding"]) == ("client.js", "gzip")

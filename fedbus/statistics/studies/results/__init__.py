@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from pydantic import Field
 
@@ -55,11 +55,6 @@ class StudyResult(StudyOutcome):
         if any(sentence.startswith(_ON_VERSION) for sentence in self.method):
             return self
         return self.model_copy(update={"warnings": (on_guesses_at("the sites of this study"), *self.warnings)})
-
-    def in_first_format(self) -> StudyResult:
-        """Leave out the medians of curves, and the counts of levels."""
-        later: dict[str, Any] = {"levels": True, "curves": {"__all__": {"medians"}}}
-        return StudyResult.model_validate(self.model_dump(exclude={"results": {"__all__": later}}))
 
     @property
     def refused(self) -> dict[str, RefusedResult]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from datetime import UTC, datetime
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -94,15 +95,20 @@ class DryRun(Driver):
         return recorded == made
 
     async def _agrees_with_study(self, recorded: StudyEnd, made: StudyResult) -> bool:
-        # An earlier version has recorded only the first format.
-        for ref, expected in (recorded.result, made.in_first_format()), (recorded.whole, made):
-            if ref and not have_same_numbers(StudyResult.model_validate_json(await self.objects.get(ref)), expected):
-                return False
+        result = StudyResult.model_validate_json(await self.objects.get(recorded.whole or recorded.result))
+        if not (have_same_numbers(result, made) or have_same_numbers(result, _in_first_format(made))):
+            return False
         return (recorded.analyses, recorded.refused) == (len(made.results), len(made.refused))
 
     async def store(self, content: NDArray[np.float32] | bytes, media_type: str, bucket: str) -> Ref:
         """Return the reference that a model or a server state would have."""
         return await self._compute(_reference, bytes_of(content), media_type)
+
+
+def _in_first_format(result: StudyResult) -> StudyResult:
+    """Leave out the medians of curves and the counts of levels, which the results of c3590a83f lack."""
+    later: dict[str, Any] = {"levels": True, "curves": {"__all__": {"medians"}}}
+    return StudyResult.model_validate(result.model_dump(exclude={"results": {"__all__": later}}))
 
 
 def as_in_version_of(recorded: ModelPublished, made: ModelPublished) -> ModelPublished:

@@ -10,19 +10,19 @@ from collections.abc import AsyncIterator, Callable
 import httpx2
 import pytest
 
-from fedbus.agents.helper.gateway import Gateway
-from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.schemas.events import RunFinished, UpdateRejected, UserJoined
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
 from fedbus.agents.gateway.transport.access import refusal
+from fedbus.agents.helper.gateway import Gateway
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import OtherVersionError, RequestRefusedError
-from fedbus.bus.errors import ConflictingEventError, FedbusError
+from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.sites.connection import SiteGateway, SiteSocket
+from fedbus.tools.sites.connection import SiteGateway
 from fedbus.tools.sites.run_feed import RunFeed, RunRewoundError
 
 PAGE = b"<html><body>Your token has expired [token]</body></html>"
@@ -91,7 +91,9 @@ async def test_a_site_waits_for_a_change_of_its_list() -> None:
     assert known == [None, hashlib.sha256(body).hexdigest()]
 
 
-async def test_a_site_reads_past_unreadable_events_and_logs_each_rejection_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_site_reads_past_unreadable_events_and_logs_each_rejection_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     rejected = UpdateRejected(
         run="heart", round=3, user="bern", attempt="s17", code="norm", reason="it is absurdly large", client="bern"
     )

@@ -43,6 +43,16 @@ async def test_an_awaited_site_is_named_with_what_would_bring_it_back(state, pro
     assert {sign for sign in signs if PROBLEMS.get(sign, sign) in first} == told
 
 
+@pytest.mark.parametrize(("version", "remedy"), [("older", "the command that upgrades it"), ("newer", "coordinator")])
+async def test_a_site_that_is_refused_for_its_version_is_not_just_away(version, remedy):
+    class Refusing:
+        async def site_states(self):
+            return [SiteState(site=site, state="away", version=version) for site in SITES]
+
+    first, *_ = await absent_users(Refusing(), SiteRun().view)
+    assert re.fullmatch(f"waiting for bern: it is refused for its {version} version of fedbus; .*{remedy}", first)
+
+
 async def test_a_site_that_owes_nothing_may_be_away():
     run = SiteRun()
     run.add(scored("lyon", 0))
