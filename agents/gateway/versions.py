@@ -75,14 +75,23 @@ class VersionCheck:
                 f"{reload} `pip install .` with {_PYTHON} in a checkout of the coordinator's version, which has "
                 f"protocol {PROTOCOL_VERSION}: see docs/operate/upgrading.md"
             )
+        line = await self._pip_line(host, "[tables]" if party == "site" else "")
+        return (
+            f"Its invitation and its folder stay valid. In a new environment with {_PYTHON}, run {line}: "
+            "see docs/sites/join.md#upgrade"
+        )
+
+    async def _pip_line(self, host: str, extra: str) -> str:
+        try:
+            wheel = await self.wheel.packed()
+        except OSError as error:
+            # The files of a checkout can change while its gateway runs, and a refusal must not end that.
+            log.warning("cannot pack the wheel for sites: %s", error)
+            return "the pip line of a new invitation"
         # A proxy may have ended the TLS. Sites and helpers use plain HTTP only on the gateway's machine.
         scheme = "http" if keeps_secrets(f"http://{host}") else "https"
-        wheel = f"{scheme}://{quote(host, safe=':[]')}/{(await self.wheel.packed()).name}"
-        extra = "[tables]" if party == "site" else ""
-        return (
-            f"Its invitation and its folder stay valid. In a new environment with {_PYTHON}, run "
-            f'`pip install "{SITE_DISTRIBUTION}{extra} @ {wheel}"`: see docs/sites/join.md#upgrade'
-        )
+        address = f"{scheme}://{quote(host, safe=':[]')}"
+        return f'`pip install "{SITE_DISTRIBUTION}{extra} @ {address}/{wheel.name}"`'
 
 
 def _party_of(grant: Grant, client: str, helper: str) -> tuple[str, str]:

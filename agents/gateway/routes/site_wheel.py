@@ -164,10 +164,10 @@ def _metadata(whole: Distribution, version: str) -> str:
         lines += [f"{field}: {value}" for value in whole.metadata.get_all(field) or ()]
 
     requirements = _requirements_by_name(whole)
-    lines += [f"Requires-Dist: {requirements[name]}" for name in SITE_PACKAGES]
+    # After `git pull`, the metadata of an editable install can lack a new package.
+    lines += [f"Requires-Dist: {requirements.get(name, name)}" for name in SITE_PACKAGES]
     for extra, names in SITE_EXTRAS.items():
         lines.append(f"Provides-Extra: {extra}")
-        # After `git pull`, the metadata of an editable install can lack a new package.
         lines += [f'Requires-Dist: {requirements.get(name, name)}; extra == "{extra}"' for name in names]
     return "\n".join([*lines, "", _DESCRIPTION])
 
