@@ -41,7 +41,6 @@ class RunRecordings:
         """Return the recording of this run, or None."""
         path = self._by_digest.get(run.digest[:DIGITS], self.path_of(run))
         # If users hold back examples to measure their own accuracy, the results are in a file beside the recording.
-        # Earlier versions wrote no such file, so their runs are simulated again.
         is_complete = not run.config.held_back or users_file(path).is_file()
         return path if is_complete and path.is_file() else None
 

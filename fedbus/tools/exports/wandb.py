@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Any
 
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.usage_reports import command_without_reports
@@ -20,12 +20,14 @@ from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.tracked_values import round_metrics
 from fedbus.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
-from fedbus.tools.exports.wandb_offline import EXTRA, IDENTITY_FILE, earlier_folders
 from fedbus.tools.views.run import RunView
 
+EXTRA = "fedbus[wandb]"
 PROJECT = "fedbus"
 START_TIME_KEY = "fedbus.started"
 """Key of the run's start time in the W&B config. It distinguishes runs of the same name."""
+IDENTITY_FILE = "fedbus.json"
+"""File with the start time, by which a later export recognises the folder of an offline export. W&B ignores it."""
 
 
 class Export:
@@ -51,18 +53,19 @@ class Export:
         """
         self._folder.mkdir(parents=True, exist_ok=True)
         assert view.started_at is not None
-        config = settings(view) | {START_TIME_KEY: view.started_at.isoformat()}
+        started = view.started_at.isoformat()
+        identity = json.dumps({START_TIME_KEY: started}).encode()
         if self._mode == "offline":
-            self._remove_earlier(config)
+            self._remove_earlier(identity)
         with self._errors():
             if self._mode == "online":
-                self._check_online(config)
+                self._check_online(started)
             self._tracked = self._wandb.init(
                 project=PROJECT,
                 id=self._run,
                 name=self._run,
                 dir=str(self._folder),
-                config=config,
+                config=settings(view) | {START_TIME_KEY: started},
                 mode=self._mode,
                 resume="allow" if self._mode == "online" else None,
                 # By default, wandb returns the run that this process has open already. Two exports would then mix.
@@ -80,9 +83,7 @@ class Export:
             )
         if self._mode == "offline":
             folder = Path(self._tracked.dir).parent
-            # Store the start time, by which a later export recognises this folder.
-            # wandb's own file has the start time too, but may still be incomplete after wandb has closed the run.
-            (folder / IDENTITY_FILE).write_text(json.dumps({START_TIME_KEY: config[START_TIME_KEY]}))
+            (folder / IDENTITY_FILE).write_bytes(identity)
             upload = f"wandb sync {shlex.quote(os.path.relpath(folder))}"
             self.hint = command_without_reports("WANDB_ERROR_REPORTING", upload)
 
@@ -99,14 +100,16 @@ class Export:
         with self._errors():
             self._tracked.finish(exit_code=1 if has_failed else 0)
 
-    def _remove_earlier(self, config: Mapping[str, Any]) -> None:
+    def _remove_earlier(self, identity: bytes) -> None:
         """Delete the offline folders of earlier exports of this run. Keep those of other runs with the same name."""
         folder = Path(self._wandb.Settings(root_dir=str(self._folder)).wandb_dir)
-        for old, old_config in list(earlier_folders(folder, self._run)):
-            if _same_run(config, old_config):
-                shutil.rmtree(old)
+        # wandb appends a number if the folder exists.
+        name = re.compile(rf"offline-run-\d{{8}}_\d{{6}}-{re.escape(self._run)}(?:-\d+)?")
+        for file in sorted(folder.glob(f"*/{IDENTITY_FILE}")):
+            if name.fullmatch(file.parent.name) and not file.parent.is_symlink() and file.read_bytes() == identity:
+                shutil.rmtree(file.parent)
 
-    def _check_online(self, config: Mapping[str, Any]) -> None:
+    def _check_online(self, started: str) -> None:
         """Raise an error if W&B has a run with this id that is not an export of this run.
 
         Otherwise, ``wandb.init`` would continue that run. The request also checks the key and the connection.
@@ -120,7 +123,7 @@ class Export:
             if any(isinstance(cause, missing) for cause in causes_of(error)):
                 return
             raise
-        if not _same_run(config, existing.config):
+        if existing.config.get(START_TIME_KEY) != started:
             raise ExportOccupiedError(
                 f"the project {PROJECT} on W&B has another run with the id {self._run}",
                 hint="delete or move that run, or set WANDB_ENTITY to another team",
@@ -130,13 +133,3 @@ class Export:
         """Return a context that turns the errors of wandb into those of fedbus."""
         hint = "check WANDB_API_KEY, or set WANDB_MODE=offline and upload the run later with wandb sync"
         return errors_of("W&B", hint, unreachable=(TimeoutError,))
-
-
-def _same_run(config: Mapping[str, Any], existing: Mapping[str, Any]) -> bool:
-    """Return whether an export of the run with ``config`` wrote the ``existing`` config."""
-    if START_TIME_KEY in existing:
-        return bool(existing[START_TIME_KEY] == config[START_TIME_KEY])
-    # Earlier versions wrote no start time. Then all settings that both configs have must agree, and the existing config
-    # must have the two digests that only fedbus writes.
-    same = all(existing[name] == value for name, value in config.items() if name in existing)
-    return same and {"artifacts", "data"} <= existing.keys()

@@ -12,6 +12,7 @@ from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.exports.exporter import exporter, settled
 from fedbus.tools.exports.tracked_settings import settings
 from fedbus.tools.exports.trackers import ExportOccupiedError, TrackerRefusedError
+from fedbus.tools.exports.wandb import START_TIME_KEY
 from tests.support.exporting import export, foreign, view_of
 from tests.support.wandb_server import Server, serving
 
@@ -39,11 +40,12 @@ def test_an_online_run_that_no_export_wrote_is_not_continued(
 
 
 @pytest.mark.parametrize("exists", [False, True])
-def test_a_new_run_and_an_export_of_an_earlier_version_are_opened(
+def test_a_new_run_and_an_export_of_the_same_run_are_opened(
     exists: bool, server: Server, recorded_run: RecordingContent, tmp_path: Path
 ) -> None:
     view = view_of(recorded_run, "shop")
-    server.config = dict(settings(view)) if exists else None
+    assert view.started_at is not None
+    server.config = {START_TIME_KEY: view.started_at.isoformat()} if exists else None
     export("wandb", view, tmp_path)
     assert set(server.opened) == {"shop"}
 
@@ -70,14 +72,12 @@ def test_two_exports_in_one_process_do_not_mix(wandb: Any, recorded_run: Recordi
     assert max(sizes) < 1.5 * min(sizes)
 
 
-def test_an_export_of_an_earlier_version_is_recognised_by_its_config(
-    wandb: Any, recorded_run: RecordingContent, tmp_path: Path
-) -> None:
+def test_a_folder_without_the_start_time_is_kept(wandb: Any, recorded_run: RecordingContent, tmp_path: Path) -> None:
     view = view_of(recorded_run, "shop")
     wandb.init(project="fedbus", id="shop", dir=str(tmp_path), config=settings(view), mode="offline").finish()
     wandb.teardown()
     (folder,) = (tmp_path / "wandb").glob("offline-run-*")
     earlier = folder.rename(folder.with_name("offline-run-20200101_000000-shop"))
     export("wandb", view, tmp_path)
-    assert not earlier.exists()
-    assert len(list((tmp_path / "wandb").glob("offline-run-*"))) == 1
+    assert (earlier / "run-shop.wandb").is_file()
+    assert len(list((tmp_path / "wandb").glob("offline-run-*"))) == 2
