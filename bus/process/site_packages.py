@@ -20,6 +20,7 @@ SITE_PACKAGES = (
     "rich",
     "safetensors",
     "tenacity",
+    "tomlkit",
     "typer",
     "websockets",
 )

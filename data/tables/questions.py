@@ -5,8 +5,6 @@ The texts are fixed, and so quote no cell. ``fedbus.data.questions`` has the evi
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
@@ -55,7 +53,19 @@ class Wording(NamedTuple):
 
 def plan_key(column: str) -> str:
     """Return a column's name as a key of TOML."""
-    return column if re.fullmatch(r"[A-Za-z0-9_-]+", column) else json.dumps(column, ensure_ascii=False)
+    # Imported here, because every process loads this module, and few give such advice.
+    import tomlkit
+
+    return tomlkit.key(column).as_string()
+
+
+def value_line(column: str, formula: str) -> str:
+    """Return the line of a plan that computes a column by a formula."""
+    import tomlkit
+
+    # Between single quotes, the formula's own quotes need no backslashes.
+    value = tomlkit.string(formula, literal=formula.isprintable() and "'" not in formula)
+    return f"{plan_key(column)} = {{ value = {value.as_string()} }}"
 
 
 def _of_marks(mark: str, question: str, similar: str, meaning: str) -> Wording:

@@ -8,7 +8,7 @@ from itertools import combinations, pairwise
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.fits import ColumnOutline, FitAnswer
-from fedbus.data.tables.questions import plan_key
+from fedbus.data.tables.questions import value_line
 from fedbus.statistics.studies.doubts import ColumnDoubt, is_among
 from fedbus.statistics.studies.plan import StudyPlan
 
@@ -126,8 +126,7 @@ def _swap_advice(name: str, outlines: Sequence[ColumnOutline]) -> str:
     pairs = [outline.codes for outline in outlines if len(outline.codes) == 2]
     total = sum(pairs[0]) if pairs else 1
     operand = name if name.isidentifier() and name.isascii() else f"`{name}`"
-    value = f'ifelse(site() == "SITE", {total} - {operand}, {operand})'
-    line = f"{plan_key(name)} = {{ value = '{value}' }}"
+    line = value_line(name, f'ifelse(site() == "SITE", {total} - {operand}, {operand})')
     return f'find the site in a baseline table with by = "site", and add under [variables]: {line}'
 
 

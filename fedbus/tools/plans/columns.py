@@ -5,11 +5,12 @@ A declaration wins over the summaries. They hide rare values, and show the label
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Mapping
 from datetime import date
 from typing import Literal
+
+import tomlkit
 
 from fedbus.data.sites.column_types import guessed_type, with_common_type
 from fedbus.data.sites.merged_spellings import distinct_spellings
@@ -189,7 +190,7 @@ class PlanColumn:
         if self._declaration.spellings == "ask" and not declared.issuperset(distinct):
             merged = {*map(word_key, distinct)}
             others = [word for word in names or self._words if word_key(word) not in merged]
-            each = json.dumps([*sorted_as_in_r(distinct), *others], ensure_ascii=False)
+            each = tomlkit.item([*sorted_as_in_r(distinct), *others]).as_string()
             raise MistakeError(
                 f"{self._name} has {listed(map(quoted, distinct))}, which differ only in case; if they mean the same, "
                 f'add spellings = "merge" to it in [variables], and otherwise categories = {each}'

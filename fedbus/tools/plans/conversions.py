@@ -7,7 +7,7 @@ import math
 from collections import defaultdict
 
 from fedbus.data.sites.sums import BySite, moments
-from fedbus.data.tables.questions import plan_key
+from fedbus.data.tables.questions import value_line
 
 _CUSTOMARY_FACTORS = (1.611, 2.20462, 2.54, 7.50062, 10, 12, 18.016, 30.4375, 38.67, 60, 88.4, 100, 365.25, 1000)
 """Pounds, inches, kPa, powers of ten, units of time, and moles of haemoglobin, glucose, cholesterol and creatinine."""
@@ -35,8 +35,7 @@ def _line(name: str, ratios: dict[str, float]) -> str:
     value = operand = name if name.isidentifier() and name.isascii() else f"`{name}`"
     for step, sites in sites_by_step.items():
         value = f"ifelse(site() %in% c({', '.join(sites)}), {operand} {step}, {value})"
-    in_quotes = json.dumps(value, ensure_ascii=False) if "'" in value else f"'{value}'"
-    return f"{plan_key(name)} = {{ value = {in_quotes} }}"
+    return value_line(name, value)
 
 
 def _gap(ratio: float, factor: float) -> float:

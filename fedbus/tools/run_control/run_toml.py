@@ -5,9 +5,11 @@ The file's table ``objects`` names data and a model that are on the bus, and ``s
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
+from typing import Any
+
+import tomlkit
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -20,7 +22,7 @@ _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE st
 # [sources]
 """
 # One of these examples follows the head.
-_SOURCES_ON_SERVER = '# artifacts = "DIR"\n# data = "DIR"\n# held_out = "DIR"\n# partition = {partition}\n'
+_SOURCES_ON_SERVER = '# artifacts = "DIR"\n# data = "DIR"\n# held_out = "DIR"\n# '
 _SOURCES_AT_SITES = '# like = "schema.json"\n# code = "FILE.py"\n'
 _SOURCES_FOR_VISITORS = '# artifacts = "DIR"\n'
 
@@ -32,7 +34,7 @@ def as_toml(started: RunStarted) -> str:
     elif started.config.population.takes_places:
         example = _SOURCES_FOR_VISITORS
     else:
-        example = _SOURCES_ON_SERVER.format(partition=json.dumps(started.partition or RunSources.partition))
+        example = _SOURCES_ON_SERVER + _toml({"partition": started.partition or RunSources.partition})
     # To be repeated, a fork needs its origin too.
     objects = objects_of(started).model_copy(update={"forked_from": started.forked_from})
     return _HEAD.format(run=started.run) + example + "\n" + settings_toml(started.config, objects)
@@ -52,29 +54,16 @@ def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = N
     elif sources is not None and sources != RunSources():
         folders = {"artifacts": str(sources.artifacts), "data": str(sources.users)}
         content["sources"] = {**folders, "partition": sources.partition}
-    return "\n".join(_lines(content)) + "\n"
+    return _toml(content)
 
 
-def _lines(content: Settings, table: str = "") -> Iterator[str]:
-    """Yield the TOML of a table: its single values, and then the tables in it."""
-    # TOML has no null. A missing setting means the same.
-    plain = {name: value for name, value in content.items() if not isinstance(value, Mapping | None)}
-    if table and plain:
-        yield f"\n[{table}]"
-    for name, value in plain.items():
-        key = name if re.fullmatch(r"[\w-]+", name, re.ASCII) else _literal(name)
-        yield f"{key} = {_literal(value)}"
-    for name, value in content.items():
-        if isinstance(value, Mapping):
-            yield from _lines(value, f"{table}.{name}" if table else name)
+def _toml(content: Settings) -> str:
+    """Return TOML in ASCII, which no terminal obeys and no encoding of standard output changes."""
+    # tomlkit writes other characters only between double quotes, where TOML has this escape for them.
+    return re.sub(r"[^\0-~]", lambda found: f"\\U{ord(found[0]):08x}", tomlkit.dumps(_without_nulls(content)))
 
 
-def _literal(value: object) -> str:
-    """Return a text, number, boolean or list as TOML, in ASCII."""
-    # JSON is valid TOML, except that it escapes a character such as an emoji as two surrogates.
-    text = json.dumps(value, ensure_ascii=False)
-    return re.sub(r"[^ -~]", lambda found: _escaped(ord(found[0])), text)
-
-
-def _escaped(code: int) -> str:
-    return f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}"
+def _without_nulls(content: Settings) -> dict[str, Any]:
+    """Leave out nulls, which TOML lacks, and empty tables. A missing setting means the same."""
+    values = {name: _without_nulls(value) if isinstance(value, Mapping) else value for name, value in content.items()}
+    return {name: value for name, value in values.items() if value not in (None, {})}

@@ -31,7 +31,7 @@ def test_settings_come_back_from_their_file(settings: dict[str, Any]) -> None:
 
 
 def test_any_text_comes_back_from_a_file_in_ascii() -> None:
-    params = {"a.b": 'say "hi"\\\n\x7f', "größe": "Zoë", "🐈": "a 🐕"}
+    params = {"a.b": 'say "hi"\\\n\x7f\x1b\x9b\u202e', "größe": "Zoë", "🐈": "a 🐕"}
     text = settings_toml(resolve_choices(CODE | {"params": params}).config)
     assert text.isascii()
     assert parse_toml(text)["params"] == params
