@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Annotated
 
 import typer
@@ -129,7 +131,7 @@ LOGIN_VARIABLES = frozenset(
 
 This saves about a second."""
 
-_TyperError: type[Exception] = next(base for base in typer.BadParameter.__mro__ if base.__base__ is Exception)
+TyperError: type[Exception] = next(base for base in typer.BadParameter.__mro__ if base.__base__ is Exception)
 """The base of typer's errors. Older versions of typer take it from click, and do not export it."""
 _WITH_LINES = ("own_code", "site_problem", "plan_invalid", "data_mismatch")
 """Codes of the errors that can quote a traceback of the user's code or list mistakes, and so keep their line breaks."""
@@ -163,21 +165,28 @@ def _fedbus(
 
 
 def main() -> None:
-    """Run the command line. Exit with 2 after a usage error, 130 if Ctrl-C aborts it, and 1 after other errors.
+    """Run the command line."""
+    collect_rarely()
+    prepare_output()
+    escape_unprintable()
+    with exiting_on_errors():
+        _check_variables()
+        sys.exit(app(prog_name="fedbus", standalone_mode=False))
+
+
+@contextmanager
+def exiting_on_errors() -> Iterator[None]:
+    """Exit with 2 after a usage error in a block, 130 if Ctrl-C aborts a command, and 1 after other errors.
 
     Errors that an operator can correct are printed briefly: wrong usage, invalid settings, unusable files, and
     each ``FedbusError``. Others keep their traceback.
     """
-    collect_rarely()
-    prepare_output()
-    escape_unprintable()
     try:
-        _check_variables()
         with explaining_file_problems():
-            sys.exit(app(prog_name="fedbus", standalone_mode=False))
+            yield
     except typer.Abort:
         sys.exit(130)
-    except _TyperError as error:
+    except TyperError as error:
         message = getattr(error, "format_message", lambda: "")()
         context = getattr(error, "ctx", None)
         if message:

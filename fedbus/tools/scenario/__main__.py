@@ -1,120 +1,125 @@
-"""Get photos for the main job, and run ``fedbus demo`` on them. Options that this program does not know go there."""
+"""Do ``make scenario``: let ``fedbus demo`` check the variables, get photos, install the rest, and run the demo."""
 
 from __future__ import annotations
 
-import argparse
 import os
 import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
-from fedbus.agents.core.schemas.run_config import CONVNEXT
-from fedbus.agents.core.schemas.spelling import as_options
+from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.model_input import read_model_input
+from fedbus.artifacts.sources.hub import check_exists, fetch_once
 from fedbus.bus.errors import FedbusError
-from fedbus.tools.cli.shared.console import console, errors, escape_unprintable
+from fedbus.tools.cli.demo.demo import checked_request
+from fedbus.tools.cli.main import exiting_on_errors
+from fedbus.tools.cli.server.clients_option import given_clients
+from fedbus.tools.cli.shared.console import console, escape_unprintable
 from fedbus.tools.cli.shared.interruption import INTERRUPTED
 from fedbus.tools.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.tools.scenario.needs import Needs
 from fedbus.tools.scenario.own_photos import JobSize, own_photos
 from fedbus.tools.scenario.photos import TEACHER, example_photos
+from fedbus.tools.scenario.pictures import example_folder
+from fedbus.tools.scenario.variables import demo_options, demo_words, naming_variables
 from fedbus.tools.starting.given_classes import given_classes
 
-MOST_EXAMPLES = 1_000
+MOST = 1_000
+"""The most users, and the most photos of each. The demo allows more, but here these numbers also order photos."""
 
 
-def demo_arguments(words: Sequence[str]) -> list[str]:
-    """Get the photos that this program's arguments ask for, and return the arguments of ``fedbus``."""
-    given, further = _parse(words)
-    size = _size(given)
-    model = given.model
-    labeller = given.labeller
-    # With own classes, the demo has defaults for both.
-    if not given.classes:
-        model = model or DEFAULT_MODEL
-        teacher = CONVNEXT if given.from_folder else TEACHER
-        labeller = labeller or f"model:{teacher}"
-    if labeller == "openai":
-        check_provider(labeller, LabellerSettings())
-    if given.from_folder:
-        classes = given_classes(given.classes, Path()).names if given.classes else _classes_of(model)
-        photos, size = own_photos(Path(given.from_folder), size, classes, are_own_classes=bool(given.classes))
-    elif given.classes:
-        raise WrongUsageError("your own classes need your own photos", hint="add PHOTOS=folder")
-    else:
-        photos = example_photos(size.trained + size.held_out)
+def prepared_command() -> list[str]:
+    """Check the variables, get the photos, install what the job needs, and return the arguments of ``fedbus``."""
+    options = demo_options(demo_words({}))
+    size = _size(options)
+    folder = _own_folder(options)
+    defaults = _defaults(options)
+    # The example photos are made after the checks.
+    request, labelling = checked_request(options | defaults | {"data": folder or _existing_example_folder()})
+    if options["clients"]:
+        given_clients(options["clients"])
+    model = request.pretrained_model
+    assert model is not None
+    _check_models(model, labelling)
 
-    command = ["demo", "--model", model] if model else ["demo"]
-    command += ["--data", str(photos)]
-    if labeller:
-        command += ["--labeller", labeller]
-    for entry in given.classes:
-        command += ["--classes", entry]
-    if size.users:
-        command += ["--users", str(size.users)]
-    if given.examples:
-        command += ["--examples", str(given.examples)]
-    return command + further
+    count = size.trained + size.held_out
+    if folder:
+        entries = options["classes"]
+        classes = given_classes(entries, Path()).names if entries else _classes_of(model)
+        folder, size = own_photos(folder, size, classes, are_own_classes=bool(entries))
+        count = sum(path.is_symlink() for path in folder.rglob("*"))
+    needs = Needs(model, labelling, count, is_example=not folder)
+    for line in needs.in_words():
+        console.print(line, soft_wrap=True)
+    chosen = defaults | {"data": folder or example_photos(count), "users": size.users}
+    needs.install()
+    return ["demo", *demo_words({f"--{name}": value for name, value in chosen.items()})]
 
 
-def _parse(words: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
-    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
-    parser.add_argument("--from-folder", default="", help="folder of photos; default: example photos")
-    parser.add_argument("--classes", action="append", default=[], help="names with commas between them, or a file")
-    parser.add_argument("--model", default="")
-    parser.add_argument("--labeller", default="")
-    parser.add_argument("--users", type=int)
-    parser.add_argument("--examples", "--images", type=int)
-    parser.add_argument("--options", default="", help="further options in one text, with quotes as in a shell")
-    given, _ = parser.parse_known_args(words)
-    options = map(os.path.expanduser, shlex.split(given.options))
-    return parser.parse_known_args([*words, *options])
-
-
-def _size(given: argparse.Namespace) -> JobSize:
-    if given.examples is not None and not 1 <= given.examples <= MOST_EXAMPLES:
-        raise WrongUsageError(f"--examples {given.examples} is not a number from 1 to {MOST_EXAMPLES}")
-    if given.users is not None and given.users < 1:
-        raise WrongUsageError(f"--users {given.users} is not a positive number")
-    if given.classes and not (given.users or given.examples):
+def _size(options: Mapping[str, Any]) -> JobSize:
+    users, examples = options["users"], options["examples"]
+    for option, number in {"--users": users, "--examples": examples}.items():
+        if number and number > MOST:
+            raise WrongUsageError(f"{option} is at most {MOST:,} in make scenario, not {number:,}")
+    if options["classes"] and not (users or examples):
         # A new head knows nothing yet, so it gains from every photo.
         return JobSize(users=None)
-    return JobSize(given.users or DEFAULT_USERS, given.examples or DEFAULT_EXAMPLES)
+    return JobSize(users or DEFAULT_USERS, examples or DEFAULT_EXAMPLES)
+
+
+def _own_folder(options: Mapping[str, Any]) -> Path | None:
+    folder: Path | None = options["data"]
+    if folder and not folder.is_dir():
+        raise WrongUsageError(f"PHOTOS={folder} is not a folder", hint="without PHOTOS=, you get example photos")
+    if options["classes"] and not folder:
+        raise WrongUsageError("your own classes need your own photos", hint="add PHOTOS=folder")
+    return folder
+
+
+def _existing_example_folder() -> Path:
+    example_folder().mkdir(parents=True, exist_ok=True)
+    return example_folder()
+
+
+def _defaults(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return student and teacher, unless the options name them. With own classes, the demo has defaults for both."""
+    if options["classes"]:
+        return {}
+    teacher = CONVNEXT if options["data"] else TEACHER
+    defaults = {"model": DEFAULT_MODEL, "labeller": f"model:{teacher}"}
+    return {name: value for name, value in defaults.items() if not options[name]}
+
+
+def _check_models(student: str, labelling: LabellingSpec) -> None:
+    check_exists(student)
+    if labelling.provider == "model":
+        # ``check_provider`` would also ask for torch, which comes later.
+        check_exists(os.path.expanduser(labelling.model))
+    else:
+        check_provider(labelling.provider, LabellerSettings())
 
 
 def _classes_of(model: str) -> tuple[str, ...]:
     """Return the classes of a pretrained model, or none if they cannot be read. The demo then says what is wrong."""
-    try:
-        return read_model_input(_config_folder(model)).classes
-    except FedbusError, ImportError, OSError, ValueError:
-        return ()
-
-
-def _config_folder(model: str) -> Path:
-    if Path(model).is_dir():
-        return Path(model)
-    # ``artifacts.sources.hub`` would import transformers, which takes seconds.
-    from huggingface_hub import hf_hub_download, try_to_load_from_cache
-
-    is_cached = isinstance(try_to_load_from_cache(model, "config.json"), str)
-    return Path(hf_hub_download(model, "config.json", local_files_only=is_cached)).parent
+    with suppress(FedbusError, OSError, ValueError):
+        if config := fetch_once(model, "config.json"):
+            return read_model_input(config.parent).classes
+    return ()
 
 
 def main() -> None:
     """Print the demo's command, and replace this process by it."""
     escape_unprintable()
     try:
-        command = demo_arguments(sys.argv[1:])
-    except FedbusError as error:
-        errors.print(as_options(error.with_hint), soft_wrap=True)
-        sys.exit(1)
-    except OSError as error:
-        errors.print(f"{error.filename or 'cannot write'}: {error.strerror}", soft_wrap=True)
-        sys.exit(1)
+        with exiting_on_errors(), naming_variables():
+            command = prepared_command()
     except KeyboardInterrupt:
         sys.exit(INTERRUPTED)
     console.print(shlex.join(["fedbus", *command]), soft_wrap=True)

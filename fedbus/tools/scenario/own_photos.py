@@ -72,6 +72,8 @@ def own_photos(
     """
     root = folder.resolve()
     paths = _photos_in(root)
+    if not paths:
+        raise PreparationError(f"{folder} has no photos", hint="without PHOTOS=, you get examples")
     photos = [ImageSource(name, None, partial(image_file, root / path)) for name, path in paths.items()]
     parts = {found.part for found in parts_of_files(list(paths), classes).values()}
     is_divided = TRAIN in parts and not parts.isdisjoint((TEST, VALIDATION))

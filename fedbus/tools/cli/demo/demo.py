@@ -7,7 +7,7 @@ folder keeps the broker's data, and the same command continues the run.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack, nullcontext, suppress
 from pathlib import Path
 from subprocess import Popen
@@ -110,13 +110,9 @@ def demo(
     This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, or an error
     does, the same command continues.
     """
-    request = with_teacher_and_student(request_of(options, conventions=DEMO))
+    request, labelling = checked_request(options)
     data = options["data"]
     model = request.pretrained_model
-    check_sources(request)
-    if data is not None and not data.exists():
-        raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
-    labelling = check_labeller(request.draft)
     is_one_pass = has_one_pass(request, labelling)
     if clients:
         mix = given_clients(clients)
@@ -205,6 +201,16 @@ def demo(
             _print(reused)
     if status != "completed":
         raise typer.Exit(1)
+
+
+def checked_request(options: Mapping[str, Any]) -> tuple[RunRequest, LabellingSpec]:
+    """Return the request in the demo's options, and its labelling. These checks need neither torch nor a model."""
+    request = with_teacher_and_student(request_of(options, conventions=DEMO))
+    check_sources(request)
+    data = options["data"]
+    if data is not None and not data.exists():
+        raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
+    return request, check_labeller(request.draft)
 
 
 def _labelling_ahead(request: RunRequest, labelling: LabellingSpec) -> AbstractContextManager[Popen[bytes] | None]:

@@ -10,12 +10,11 @@ import pytest
 from huggingface_hub import hf_hub_download
 from PIL import Image
 
-from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
+from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.data.class_names import FolderLookup, make_unique
 from fedbus.data.errors import SourceMissingError
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.tools.scenario import photos
-from fedbus.tools.scenario.__main__ import demo_arguments
 from fedbus.tools.scenario.photos import FULL_SIZE, HELD_OUT_SETS, SETS_OF_USERS, example_photos, split_photos
 from fedbus.tools.scenario.pictures import CLASSES, NOTO, PACKAGES, EmojiSet, example_folder, read_drawing
 from tests.support.hub import hub_model
@@ -52,14 +51,6 @@ def test_a_photo_does_not_depend_on_the_size_of_the_job() -> None:
     few = contents(example_photos(5))
     assert len(set(few.values())) == 5
     assert few.items() <= contents(example_photos(27)).items()
-
-
-@pytest.mark.usefixtures("plain_drawings")
-@pytest.mark.parametrize(("options", "teacher"), [([], SIGLIP), ([f"--labeller=model:{CONVNEXT}"], CONVNEXT)])
-def test_siglip_labels_the_example_unless_another_teacher_is_named(options: list[str], teacher: str) -> None:
-    command = demo_arguments(["--users=1", *options])
-    assert command[command.index("--model") + 1] == DEFAULT_MODEL
-    assert command[command.index("--labeller") + 1] == f"model:{teacher}"
 
 
 def test_a_package_without_its_font_is_named() -> None:
