@@ -18,7 +18,7 @@ EXTRAS_FOR_TESTS := arrow cluster dev docs export mlflow otel parquet release te
 FOR_RUNS := $(VENV)/installed $(VENV)/installed-training $(BUILT_PAGE)
 FOR_TESTS := $(VENV)/installed-dev $(VENV)/installed-training $(PAGE_TOOLS) $(BUILT_PAGE)
 
-.PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format generate docs site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format generate site screenshots page-tests pytest bench bench-peers chaos fuzz load containers platforms clean
 
 # Prints the heading $(1), and the targets $(2) with their descriptions.
 describe = printf '%s\n' "$(1)"; for name in $(2); do \
@@ -132,9 +132,6 @@ lint-python: $(FOR_TESTS)
 
 lint-page: $(FOR_TESTS)
 	@cd $(PAGE) && $(STEP) "Checking the page's style and types" npm run check
-
-# This is the earlier name of the next target.
-docs: generate
 
 generate: setup-dev  ## Write the reference pages, types and schemas that follow from the code.
 	@$(PY) generators/draw_architecture.py

@@ -60,7 +60,5 @@ event, and ``fold`` applies it. Other kinds of runs change single decisions, thr
 """
 
 if __name__ == "agents":
-    # In the root of a checkout, ``import agents`` finds this folder. That was the package's name in earlier versions.
-    from fedbus.old_names import redirect
-
-    redirect(__name__)
+    # In the root of a checkout, Python also finds this folder by its own name, and would define each class twice.
+    raise ModuleNotFoundError("agents is a part of fedbus: import fedbus.agents", name=__name__)

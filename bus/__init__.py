@@ -19,7 +19,5 @@ objects. A *foreign* event is one that another program has written. Dead letters
 """
 
 if __name__ == "bus":
-    # A program in the root of a checkout imports the folder under the package's old name.
-    from fedbus.old_names import redirect
-
-    redirect(__name__)
+    # In the root of a checkout, Python also finds this folder by its own name, and would define each class twice.
+    raise ModuleNotFoundError("bus is a part of fedbus: import fedbus.bus", name=__name__)

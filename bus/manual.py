@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable
 from pathlib import Path
 
 _ROOT = Path(__file__).resolve().parents[1]
@@ -21,24 +20,6 @@ POINTER = re.compile(r"(?P<lead>\b(?:[Ss]ee|in)\s|\()(?P<page>docs/[A-Za-z0-9_/-
 """The lead tells a pointer from a user's file of the same name, such as one in a list of skipped files."""
 _TOP_PAGES = ("README.md", "CHANGELOG.md", "SECURITY.md")
 _LINK = re.compile(r"\]\(([\w./-]+\.md)[#)]")
-_EARLIER_FOLDER = re.compile(r"^docs/(guides/|examples/)?")
-_RENAMED = {
-    "docs/any_page.md": "docs/browsers/publish.md",
-    "docs/guides/other_data.md": "docs/use/recipes.md",
-    "docs/guides/site_install.md": "docs/sites/join.md",
-    "docs/guides/sites.md": "docs/sites/first_study.md",
-    "docs/guides/what_if.md": "docs/research/replay.md",
-    "docs/guides/windows.md": "docs/sites/services.md",
-    "docs/methods.md": "docs/research/strategies.md",
-    "docs/operate/containers.md": "docs/operate/deployment.md",
-    "docs/performance.md": "docs/measurements/speed.md",
-    "docs/privacy.md": "docs/research/protected_runs.md",
-    "docs/published_tables.md": "docs/measurements/accuracy.md",
-    "docs/python.md": "docs/use/python.md",
-}
-"""Pages of released versions that their file name alone does not find."""
-_IN_EXAMPLES = re.compile(r"/(edge_site|lab|lab_teachers|lesson|rare_class|slow_devices|smollm|spam_filter|text)\.md$")
-"""Pages that a wheel lacks, because they lie beside their code. The index says where."""
 
 
 def is_checkout() -> bool:
@@ -63,16 +44,6 @@ def manual_pages() -> dict[str, Path]:
             links = _LINK.findall(pages[name].read_text(encoding="utf-8"))
             waiting.update(posixpath.normpath(f"{name}/../{link}") for link in links)
     return dict(sorted(pages.items()))
-
-
-def moved_page(earlier: str, pages: Iterable[str]) -> str | None:
-    """Return the present path of a page that an earlier invitation or message names."""
-    if earlier in _RENAMED:
-        return _RENAMED[earlier]
-    if _IN_EXAMPLES.search(earlier):
-        return "docs/README.md"
-    ending = _EARLIER_FOLDER.sub("/", earlier)
-    return next((page for page in pages if page.endswith(ending)), None)
 
 
 def with_local_pages(text: str) -> str:

@@ -46,11 +46,9 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from fedbus import old_names
 from fedbus.bus.process.usage_reports import turn_off_usage_reports
 
 turn_off_usage_reports()
-old_names.install()
 
 if TYPE_CHECKING:
     from fedbus import events, settings, strategies, testing
@@ -63,7 +61,7 @@ if TYPE_CHECKING:
     from fedbus.own_agents.evaluating import Evaluator, Predictions, RoundModel
     from fedbus.own_agents.labelling import Labeller, UserExamples
     from fedbus.own_agents.notifying import Notifier
-    from fedbus.recordings import Recording, load_recording, recording, replay
+    from fedbus.recordings import Recording, load_recording, replay
     from fedbus.results import Event, Report
     from fedbus.run_failure import RunFailedError
     from fedbus.run_settings import ProtectionWarning
@@ -113,7 +111,6 @@ __all__ = [
     "load_recording",
     "local",
     "prepare",
-    "recording",
     "replay",
     "settings",
     "simulate",
@@ -139,7 +136,7 @@ _MODULES = {
     "fedbus.simulation": ("simulate",),
     "fedbus.simulated_run": ("Simulation",),
     "fedbus.run_failure": ("RunFailedError",),
-    "fedbus.recordings": ("Recording", "load_recording", "recording", "replay"),
+    "fedbus.recordings": ("Recording", "load_recording", "replay"),
     "fedbus.results": ("Event", "Report"),
 }
 """The public names by the module that defines them. A new one also belongs in ``__all__`` and in the imports above."""

@@ -188,10 +188,6 @@ def load_recording(path: str | os.PathLike[str]) -> Recording:
     return Recording(files.load_recording(Path(path)))
 
 
-recording = load_recording
-"""The name of ``load_recording`` in earlier versions."""
-
-
 def replay(recorded: Recording | str | os.PathLike[str]) -> Replay:
     """Repeat the decisions of every agent in a recorded run, and compare them with the recorded ones.
 

@@ -78,28 +78,16 @@ class Fedbus:
     Attributes:
         dashboard: URL of the dashboard with a token. The token allows managing runs after ``connect`` with the
             operator's password, and otherwise watching and training. The URL is empty if this program knows no gateway.
-            ``page`` is its earlier name.
     """
 
     def __init__(
-        self,
-        bus: Bus,
-        group: asyncio.TaskGroup,
-        dashboard: str = "",
-        diagnosis: Diagnosis | None = None,
-        *,
-        page: str = "",
+        self, bus: Bus, group: asyncio.TaskGroup, dashboard: str = "", diagnosis: Diagnosis | None = None
     ) -> None:
         self._diagnosis = diagnosis
         self._bus = bus
         self._group = group
         self._followers: dict[Run, asyncio.Task[None]] = {}
-        self.dashboard = dashboard or page
-
-    @property
-    def page(self) -> str:
-        """Return ``dashboard``. This is its name in earlier versions."""
-        return self.dashboard
+        self.dashboard = dashboard
 
     async def start(
         self,
@@ -192,10 +180,6 @@ class Fedbus:
         self._followers[run] = self._group.create_task(run._follow())
         await run._until(lambda: run._is_current)
         return run
-
-    async def run(self, name: str) -> Run:
-        """Call ``get_run``. This is its name in earlier versions."""
-        return await self.get_run(name)
 
     def _stop_following(self) -> None:
         """Cancel the tasks that follow unfinished runs, so that the connection's block can end."""
@@ -300,10 +284,6 @@ class Run:
         if end.status == "failed":
             raise RunFailedError(f"run {self.name} failed: {end.reason}", hint="its report shows how far it came")
         return end.status
-
-    async def finished(self) -> Literal["completed", "cancelled"]:
-        """Call ``wait``. This is its name in earlier versions."""
-        return await self.wait()
 
     async def start_round(self, number: int = 1) -> None:
         """Start the first round of a run that was started with ``go=False``. Later rounds start automatically.

@@ -14,13 +14,6 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.access import Access, Guarded
 from fedbus.tools.dashboard.routes import with_dashboard
 
-EARLIER = {
-    "GET /form": "GET /runs/new",
-    "POST /runs/{run}/end": "POST /runs/{run}/cancel",
-    "GET /runs/{run}/scaling": "GET /runs/{run}/standardisation",
-}
-"""Paths of earlier versions, which still work, and their current names. The page lists only the current names."""
-
 
 def routes() -> Iterator[tuple[str, str]]:
     """Yield each method and path of the gateway's application, and its kind. A public path has none."""

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import typer
-from gateway_routes import EARLIER, routes  # beside this script
+from gateway_routes import routes  # beside this script
 from pydantic import BaseModel
 from pydantic.json_schema import models_json_schema
 from pydantic_settings import BaseSettings
@@ -336,7 +336,7 @@ def http() -> str:
     Raises:
         AssertionError: a path has no description, or a description no path.
     """
-    kinds = {EARLIER.get(path, path): kind for path, kind in routes()}
+    kinds = dict(routes())
     texts = HTTP_PATHS
     assert kinds.keys() == texts.keys(), f"http_paths.toml: {kinds.keys() ^ texts.keys()}"
     rows = ((f"`{path}`", kinds[path], text) for path, text in texts.items())
@@ -354,8 +354,6 @@ def http() -> str:
 # Python
 
 VERSION = "The installed version as text. Between releases, it includes the commit's time and hash."
-OLD_NAME = "This is its name in earlier versions."
-"""Ends the docstring of a method that only keeps old programs working. The page leaves these methods out."""
 PROMISE = (
     "This page lists the names in `fedbus.__all__`, which "
     "[stay compatible](../operate/upgrading.md#what-stays-compatible). "
@@ -380,9 +378,6 @@ def python() -> str:
             parts += [f"## fedbus.{name}", VERSION]
             continue
         exported = getattr(fedbus, name)
-        if callable(exported) and exported.__name__ != name:
-            # This is the name of an earlier version.
-            continue
         if not callable(exported):
             names = ", ".join(f"`{inner}`" for inner in getattr(exported, "__all__", ()))
             text = prose(exported.__doc__) if inspect.ismodule(exported) else f"`{exported}`"
@@ -424,7 +419,7 @@ def _methods(kind: type) -> Iterator[tuple[str, str, Any]]:
         member = members[name]
         is_property = isinstance(member, property)
         function = member.fget if is_property else getattr(member, "__func__", member)
-        if inspect.isfunction(function) and OLD_NAME not in (function.__doc__ or ""):
+        if inspect.isfunction(function):
             yield name, "" if is_property else signature(function), function
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pydantic import AliasChoices, Field
+from pydantic import Field
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 SPLIT_MB = 1_000
@@ -15,13 +15,12 @@ class AggregatorSettings(BaseSettings):
     """Each field comes from ``FEDBUS_AGGREGATOR_<FIELD>``."""
 
     model_config = SettingsConfigDict(
-        env_prefix="FEDBUS_AGGREGATOR_", env_ignore_empty=True, frozen=True, extra="ignore", populate_by_name=True
+        env_prefix="FEDBUS_AGGREGATOR_", env_ignore_empty=True, frozen=True, extra="ignore"
     )
 
     split_mb: float = Field(
         default=SPLIT_MB,
         ge=0,
-        validation_alias=AliasChoices("FEDBUS_AGGREGATOR_SPLIT_MB", "FEDBUS_AGGREGATOR_SHARED_MB"),
         description="megabytes of a round's updates from which [several "
         "aggregators](../operate/scale_out.md#several-instances-of-an-agent) split it",
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Annotated
 
-from pydantic import AfterValidator, AliasChoices, Field, SecretStr
+from pydantic import AfterValidator, Field, SecretStr
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from fedbus.agents.core.client_protocol.limits import BAN_S, Limits
@@ -24,9 +24,7 @@ from fedbus.bus.schemas.payload import OPERATOR
 class GatewaySettings(BaseSettings, Limits):
     """Each field comes from ``FEDBUS_GATEWAY_<FIELD>``."""
 
-    model_config = SettingsConfigDict(
-        env_prefix="FEDBUS_GATEWAY_", env_ignore_empty=True, frozen=True, extra="ignore", populate_by_name=True
-    )
+    model_config = SettingsConfigDict(env_prefix="FEDBUS_GATEWAY_", env_ignore_empty=True, frozen=True, extra="ignore")
 
     host: str = Field(default="127.0.0.1", description="address to listen on. `fedbus up` uses `--host` instead")
     port: int = Field(
@@ -131,7 +129,6 @@ class GatewaySettings(BaseSettings, Limits):
         default=BAN_S,
         ge=0,
         le=86_400,
-        validation_alias=AliasChoices("FEDBUS_GATEWAY_BAN_S", "FEDBUS_GATEWAY_SHUT_OUT_S"),
         description="seconds for which a client is banned",
     )
 

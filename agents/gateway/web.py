@@ -35,7 +35,7 @@ from fedbus.agents.gateway.transport.security_headers import WithHeaders, header
 from fedbus.agents.gateway.transport.static_files import dashboard_route
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
-from fedbus.bus.manual import manual_pages, moved_page
+from fedbus.bus.manual import manual_pages
 from fedbus.bus.process.tasks import background
 
 
@@ -47,7 +47,6 @@ def _metric_values(driver: CoreDriver, objects: ObjectPaths, feed: EventFeed) ->
         "clients": (len(core.clients), "connected clients"),
         "leases": (len(pool.leases), "tasks that clients work on"),
         "task_requests": (len(pool.scheduler), "requests of clients that wait for a task"),
-        "ready": (len(pool.scheduler), "earlier name of fedbus_gateway_task_requests"),
         "spooled_bytes": (core.uploads.reserved_bytes, "announced bytes of unfinished uploads"),
         "watchers": (feed.watchers, "open event feeds"),
         "sequence": (driver.runs.sequence, "sequence of the latest event that the gateway has read"),
@@ -61,7 +60,6 @@ def _metric_values(driver: CoreDriver, objects: ObjectPaths, feed: EventFeed) ->
             updates.unrecorded,
             "rejections without an event, because the run is over or the task already has enough such events",
         ),
-        "unwritten": (updates.unrecorded, "earlier name of fedbus_gateway_rejections_unrecorded_total"),
         # A small update arrives whole in one frame, and a large one as an upload in chunks.
         "uploaded_bytes": (core.uploads.received_bytes + updates.whole_bytes, "bytes of updates received from clients"),
         "served_bytes": (objects.served_bytes, "bytes of objects sent to clients"),
@@ -145,8 +143,6 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         public(WebSocketRoute("/ws", ClientSocket(driver, origins).__call__)),
         public(Route("/ws", not_upgraded)),
         *map(public, [*package.routes(), _manual_route(), *wheel.routes()]),
-        # An earlier name of a path above, for dashboards that were opened before an upgrade.
-        of_dataset("scaling", info.standardisation),
         public(dashboard_route(settings.static_dir)),
     ]
     names = own_names(settings.host, settings.hosts)
@@ -175,11 +171,9 @@ def _manual_route() -> Route:
 
     async def page(request: Request) -> Response:
         name = f"docs/{request.path_params['page']}"
-        # Unlike a redirect, the page itself also reaches scripts that follow none.
-        present = name if name in pages else moved_page(name, pages)
-        if present not in pages:
+        if name not in pages:
             return PlainTextResponse("the manual has no such page; see docs/README.md\n", 404)
         # Some browsers would download text/markdown instead of showing it.
-        return FileResponse(pages[present], media_type="text/plain")
+        return FileResponse(pages[name], media_type="text/plain")
 
     return Route("/docs/{page:path}", page)

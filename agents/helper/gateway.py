@@ -12,17 +12,9 @@ from fedbus.agents.core.rounds.helper_rules import SummedRound
 from fedbus.agents.core.schemas.events import HelperJoined, SealsChecked
 from fedbus.agents.core.schemas.protection import HelpedRuns
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
-from fedbus.agents.runtime.gateway_connection import (
-    MAX_DOCUMENT_BYTES,
-    GatewayConnection,
-    RequestRefusedError,
-    http_client,
-)
+from fedbus.agents.runtime.gateway_connection import MAX_DOCUMENT_BYTES, GatewayConnection, http_client
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE
 from fedbus.bus.schemas.values import Ref
-
-HelperRefusedError = RequestRefusedError
-"""The name of this error in earlier versions."""
 
 
 class Gateway(GatewayConnection):

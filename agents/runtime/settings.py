@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Annotated
 
-from pydantic import AliasChoices, BeforeValidator, Field, SecretStr
+from pydantic import BeforeValidator, Field, SecretStr
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from fedbus.bus.errors import FedbusError
@@ -95,17 +95,10 @@ class SiteSettings(BaseSettings):
 
 def variable(settings: type[BaseSettings], field: str) -> str:
     """Return the environment variable that sets a field."""
-    return _names(settings, field)[0]
+    alias = settings.model_fields[field].validation_alias
+    return alias if isinstance(alias, str) else f"{settings.model_config.get('env_prefix', '')}{field}".upper()
 
 
 def variables(settings: type[BaseSettings]) -> set[str]:
-    """Return the environment variables that a settings class reads, earlier names included."""
-    return {name for field in settings.model_fields for name in _names(settings, field)}
-
-
-def _names(settings: type[BaseSettings], field: str) -> list[str]:
-    """Return the variables of a field: its current name first, and then any earlier names that still work."""
-    alias = settings.model_fields[field].validation_alias
-    if isinstance(alias, AliasChoices):
-        return [str(name) for name in alias.choices]
-    return [alias if isinstance(alias, str) else f"{settings.model_config.get('env_prefix', '')}{field}".upper()]
+    """Return the environment variables that a settings class reads."""
+    return {variable(settings, field) for field in settings.model_fields}

@@ -53,10 +53,6 @@ class _Input(ABC):
     def spec(self, **common: Any) -> ModelFacts:
         """Return the manifest's description of a model with this input. `common` are the fields of all models."""
 
-    def facts(self, **common: Any) -> ModelFacts:
-        """Alias of ``spec``, for existing programs that call it by this name."""
-        return self.spec(**common)
-
 
 @dataclass(frozen=True)
 class Images(_Input):

@@ -70,14 +70,12 @@ class BusMessage(Frozen):
     Attributes:
         TYPE: name of the message type. A class without it is only a base for others.
         PUBLISHERS: roles that may publish the message.
-        SAID_BY: the earlier name of ``PUBLISHERS``, which classes may still use.
         TOKENS: the fields that are tokens of the subject, in order. Derived from the fields' marks.
         TYPE_PATTERN: the form that ``TYPE`` must have.
     """
 
     TYPE: ClassVar[str]
     PUBLISHERS: ClassVar[tuple[str, ...]]
-    SAID_BY: ClassVar[tuple[str, ...]] = ()
     TOKENS: ClassVar[Mapping[str, Token]] = {}
     TYPE_PATTERN: ClassVar[re.Pattern[str]]
 
@@ -106,8 +104,6 @@ def _register(cls: type[BusMessage]) -> None:
     """Add a message class to the registry. Raise TypeError or UnknownRoleError if its declaration is wrong."""
     if cls.TYPE in _messages:
         raise TypeError(f"{cls.__qualname__} and {_messages[cls.TYPE].__qualname__} are both declared as {cls.TYPE}")
-    if "PUBLISHERS" not in vars(cls) and cls.SAID_BY:
-        cls.PUBLISHERS = cls.SAID_BY
     if not cls.TYPE_PATTERN.fullmatch(cls.TYPE) or not getattr(cls, "PUBLISHERS", ()):
         raise TypeError(f"{cls.__qualname__} needs a TYPE like {cls.TYPE_PATTERN.pattern} and a role in PUBLISHERS")
     unknown = [role for role in cls.PUBLISHERS if role not in _roles]
@@ -126,13 +122,11 @@ class Payload(BusMessage):
 
     Attributes:
         TYPE: the event type, as noun.verb.
-        FORM: the earlier name of ``TYPE_PATTERN``.
         UPGRADES: how to convert events from older recordings.
         run: the run that the event belongs to.
     """
 
     TYPE_PATTERN = _NOUN_VERB
-    FORM: ClassVar[re.Pattern[str]] = _NOUN_VERB
     UPGRADES: ClassVar[Upgrades] = {}
     run: Annotated[Name, Token("name of the run")]
 

@@ -81,11 +81,6 @@ class Ref(Frozen):
         """Name of the edge site that stores the object on its own disk; empty if it is in the object store."""
         return self.bucket.removeprefix(_EDGE_PREFIX) if self.bucket.startswith(_EDGE_PREFIX) else ""
 
-    @property
-    def site(self) -> str:
-        """Alias of ``edge``, for programs that were written for earlier versions."""
-        return self.edge
-
 
 class RefWithin(Ref):
     """A reference to a range of bytes inside an object.

@@ -101,7 +101,7 @@ async def test_an_invited_phone_trains_and_sees_nothing_else(system: System, con
 @pytest.mark.large
 @pytest.mark.full
 async def test_a_headless_tab_trains_without_drawing(system: System, context: BrowserContext) -> None:
-    async with system.gateway() as url, tab(context, url, "client=tab-1&autostart=1&unseen=1") as page:
+    async with system.gateway() as url, tab(context, url, "client=tab-1&autostart=1&headless=1") as page:
         drawn = await page.evaluate_handle(
             """() => {
                 const changes = [];

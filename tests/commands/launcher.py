@@ -19,15 +19,9 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedbus.agents.tools.system import fork_server, local_system, processes
 from fedbus.bus.process.tasks import background
+from fedbus.tools.system import fork_server, launching, local_system, processes
 from tests import warm_python
-
-try:
-    from fedbus.agents.tools.system import launching
-except ImportError:
-    # The upgrade tests run this module with released versions, which have these names in ``processes``.
-    launching = processes
 
 
 @dataclass

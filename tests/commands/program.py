@@ -7,8 +7,7 @@ import os
 import runpy
 import sys
 
-COMMAND = "fedbus.agents.tools.cli"
-"""The name of the command line that released versions also have."""
+COMMAND = "fedbus.tools.cli"
 WITH_CHILDREN = (["up"], ["demo"], ["client"])
 """First arguments of the commands that start agents or clients."""
 

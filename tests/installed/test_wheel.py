@@ -13,20 +13,10 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from tests.conftest import SMALL_RUN, BuiltOnce, wait_for
-from tests.installed.conftest import ROOT, environ, install, pip, run, site_packages
-from tests.installed.wheel import current_wheel
+from tests.conftest import SMALL_RUN, wait_for
+from tests.installed.conftest import ROOT, environ, run, site_packages
 
 USES_FEDBUS = f"import fedbus; assert fedbus.replay({str(SMALL_RUN)!r}).differences == []"
-OLD_IMPORTS = """
-from agents.core.strategies.gathering import EachUpdate, RunningMean
-from agents.core.strategies.strategy import Step, Strategy
-from agents.words.events import TaskAssigned
-from bus.client import Bus
-from bus.words.payload import new_role
-from fedbus.agents.core.schemas import events
-assert TaskAssigned is events.TaskAssigned
-"""
 USES_CLIENT = """
 import { Model } from 'fedbus-client';
 import 'fedbus-client/element';
@@ -132,7 +122,7 @@ def distribution(programs: Path) -> Distribution:
 def test_the_wheel_installs_one_package(environment: Path) -> None:
     files = distribution(environment).files or []
     top_level = {path.parts[0] for path in files if path.parts[0] != ".." and ".dist-info" not in path.parts[0]}
-    assert top_level == {"fedbus", "fedbus-old-names.pth"}
+    assert top_level == {"fedbus"}
 
 
 @pytest.mark.parametrize(
@@ -151,46 +141,3 @@ def test_a_program_imports_its_own_modules_and_fedbus(environment: Path, tmp_pat
         lines.append(f"from {module} import SIZE; assert SIZE == 3")
     (tmp_path / "program.py").write_text("\n".join(lines))
     assert run(environment, tmp_path, environment / "python", "program.py") == ""
-
-
-def test_imports_of_earlier_versions_work_with_a_warning(environment: Path, tmp_path: Path) -> None:
-    (tmp_path / "program.py").write_text(OLD_IMPORTS)
-    output = run(environment, tmp_path, environment / "python", "program.py")
-    assert "program.py:2: DeprecationWarning: the package agents is part of fedbus now" in output
-    assert output.count("DeprecationWarning") == 2
-
-
-def test_python_m_works_with_the_name_of_an_earlier_version(environment: Path, tmp_path: Path) -> None:
-    output = run(environment, tmp_path, environment / "python", "-m", "agents.client", "--help")
-    assert "python -m agents.client is deprecated, use python -m fedbus.agents.client" in output
-
-
-def test_a_missing_package_is_still_missing(environment: Path, tmp_path: Path) -> None:
-    program = """
-import importlib.util
-assert all(importlib.util.find_spec(name) is None for name in ("data", "artifacts", "agents", "bus"))
-try:
-    from agents import Agent
-except ImportError:
-    print("no agents")
-"""
-    assert run(environment, tmp_path, environment / "python", "-W", "ignore", "-c", program) == "no agents\n"
-
-
-@pytest.mark.large
-@pytest.mark.full
-def test_openai_agents_works_beside_fedbus_in_any_order(
-    environment: Path, tmp_path: Path, built_once: BuiltOnce
-) -> None:
-    """This test downloads openai-agents from PyPI."""
-    python = environment / "python"
-    uses_agents = "import agents; assert agents.Agent"
-    pip(environment, "--python", python, "install", "openai-agents")
-    both = f"{USES_FEDBUS}; {uses_agents}"
-    run(environment, tmp_path, python, "-c", both)
-    pip(environment, "--python", python, "uninstall", "-y", "fedbus")
-    run(environment, tmp_path, python, "-c", uses_agents)
-    install(environment, current_wheel(built_once))
-    run(environment, tmp_path, python, "-c", both)
-    pip(environment, "--python", python, "uninstall", "-y", "openai-agents")
-    run(environment, tmp_path, python, "-c", USES_FEDBUS)

@@ -1,7 +1,6 @@
 """Import what commands and agents need, without torch.
 
-This module imports nothing of the tests that changes environment variables. Released versions of fedbus run it too,
-so it imports modules by their old names.
+This module imports nothing of the tests that changes environment variables.
 """
 
 import sys
@@ -10,10 +9,10 @@ from importlib import import_module
 from PIL import Image
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.tools.system.fork_server import PRELOADED
+from fedbus.tools.system.fork_server import PRELOADED
 from tests.support import shared_sessions
 
-COMMANDS = import_module("fedbus.agents.tools.cli").__name__
+COMMANDS = "fedbus.tools.cli"
 IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore2", "fedbus.agents.helper.service", "pandas")
 """Modules that many commands and agents import only when they need them."""
 
@@ -21,8 +20,7 @@ IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore2", "fedbus.agents.helper.
 def import_what_commands_need() -> None:
     """Import all commands, and keep only their dependencies. A command's console reads variables during its import."""
     commands = import_module(f"{COMMANDS}.main")
-    # Released versions import the commands of sites with their group.
-    site_commands = getattr(import_module(f"{COMMANDS}.site"), "COMMANDS", {})
+    site_commands = import_module(f"{COMMANDS}.sites.site").COMMANDS
     for group in (commands.RUN_COMMANDS, *commands.COMMANDS.values(), *site_commands.values()):
         for path in group.values():
             import_module(path.partition(":")[0])

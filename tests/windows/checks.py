@@ -48,7 +48,7 @@ def check_each_command_works_or_names_wsl() -> None:
             code, text = output_of(f"{command} {option}")
             assert not code, text
     refused = [f"{command} {rest}" for command in commands - AT_SITES for rest in ("", "--help", "start -o x")]
-    for line in (*refused, "site audit lyon", "page"):
+    for line in (*refused, "site audit lyon", "dashboard"):
         code, text = output_of(line)
         assert (code, text.count("\n"), "WSL 2" in text) == (1, 2, True), text
 

@@ -45,7 +45,6 @@ class Declaration:
         group: the heading under which it is listed. Default: that of the nested class (TOML table) that contains it.
         name: the name in run files and Python. Default: that of the field, which events contain and cannot change.
         option: by default the name with hyphens, as in ``--max-staleness``.
-        old_option: an earlier name of the option, which still works.
         metavar: the form of the option's value in the help.
         label: the label in the form. Default: the name with spaces.
         first_screen: position among the main fields of the form, from 1. With 0, it is an advanced setting.
@@ -61,7 +60,6 @@ class Declaration:
     group: Group | None = None
     name: str = ""
     option: str = ""
-    old_option: str = ""
     metavar: str = ""
     label: str = ""
     first_screen: int = 0

@@ -12,7 +12,7 @@ from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.strategies.stored_updates import StoredUpdates
 from fedbus.agents.core.strategies.strategy import Parts, Strategy, Vector
 
-__all__ = ["EachUpdate", "MeanStrategy", "RunningMean", "ScaledParts", "StoredUpdates", "StoringStrategy"]
+__all__ = ["MeanStrategy", "RunningMean", "ScaledParts", "StoredUpdates", "StoringStrategy"]
 
 FEWEST_FOR_MEDIAN = 3
 """Fewest updates whose median one of them cannot choose."""
@@ -72,10 +72,6 @@ class RunningMean:
     def write(self, out: Vector) -> None:
         """Write the mean to ``out``, rounded to float32."""
         self._sum.applied_to(np.zeros(len(out), np.float32), out)
-
-
-EachUpdate = StoredUpdates
-"""The name of ``StoredUpdates`` in strategies for earlier versions of fedbus."""
 
 
 class ScaledParts(LazyParts):

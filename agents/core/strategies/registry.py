@@ -35,6 +35,8 @@ _CLIENT_METHODS = {
 }
 """Methods that other frameworks list as strategies, with their settings."""
 _CLASS_PATH = re.compile(r"([A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*):([A-Za-z_]\w*)", re.ASCII)
+_BUILT_IN_PATH = re.compile(r"(?:fedbus\.)?agents\.core\.strategies\.\w+:(\w+)")
+"""A built-in strategy as ``module:Class``. Only the class counts, because stored runs name modules that have moved."""
 
 
 class UnknownStrategyError(FedbusError):
@@ -72,7 +74,14 @@ def built_in() -> Mapping[str, type[AnyStrategy]]:
 
 def class_of(name: str) -> type[AnyStrategy]:
     """Return the class of a strategy, whose constants say what it needs. Raise as ``create_strategy`` does."""
-    return built_in().get(name) or _user_class(name)
+    return built_in().get(name) or _built_in_by_path(name) or _user_class(name)
+
+
+def _built_in_by_path(name: str) -> type[AnyStrategy] | None:
+    path = _BUILT_IN_PATH.fullmatch(name)
+    if path is None:
+        return None
+    return next((strategy for strategy in built_in().values() if strategy.__name__ == path[1]), None)
 
 
 def create_strategy(name: str, settings: Mapping[str, object]) -> AnyStrategy:
@@ -192,4 +201,7 @@ def _check_class(name: str, strategy_class: object) -> type[AnyStrategy]:
         raise UnknownStrategyError(
             f"{name} is not a strategy", hint="subclass fedbus.strategies.Strategy with new_accumulator and step"
         )
+    # Such a subclass of a built-in strategy would silently aggregate as its parent does.
+    if any("gather" in vars(base) and "new_accumulator" not in vars(base) for base in strategy_class.__mro__):
+        raise UnknownStrategyError(f"fedbus never calls the method gather of {name}", hint="name it new_accumulator")
     return strategy_class

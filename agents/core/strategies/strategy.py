@@ -249,13 +249,6 @@ class Strategy[G: Accumulator](Frozen):
     WHY_NO_MASKS: ClassVar[str] = "looks at single updates, and a protected run has only their sum"
     """The reason that a protected run gives for refusing any accumulator other than ``RunningMean`` itself."""
 
-    def __init_subclass__(cls, **kwargs: Any) -> None:
-        """Make ``gather`` and ``new_accumulator`` the same method, so that a class needs to define only one of them."""
-        super().__init_subclass__(**kwargs)
-        nearest = next(vars(base) for base in cls.__mro__ if {"new_accumulator", "gather"} & vars(base).keys())
-        for name, other in (("new_accumulator", "gather"), ("gather", "new_accumulator")):
-            setattr(cls, name, nearest.get(name, nearest.get(other)))
-
     @model_serializer(mode="wrap")
     def _without_none(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Leave out settings that are None. A run's settings cannot have that value, and it is always a default."""
@@ -268,13 +261,6 @@ class Strategy[G: Accumulator](Frozen):
             parameters: the number of trainable parameters, and so of values in an update.
         """
         raise NotImplementedError(f"{type(self).__name__} has no method new_accumulator")
-
-    def gather(self, parameters: int) -> G:
-        """Return an empty accumulator, as ``new_accumulator`` does.
-
-        Strategies for earlier versions of fedbus define this method instead.
-        """
-        return self.new_accumulator(parameters)
 
     def problem_with(self, updates: int) -> str:
         """Return why the strategy cannot combine so many updates, or an empty string if it can.

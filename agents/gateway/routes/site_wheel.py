@@ -35,7 +35,6 @@ _SHIPPED = (
     "*.py",
     "*.pyi",
     "py.typed",
-    "old_names.txt",
     "*/paper/style.css",
     "*/personal/NOTICE",
     "*/personal/word_lists.json.gz",

@@ -52,7 +52,7 @@ export interface BrowserEnvironment {
 
 /**
  * Read the settings from `#token=…` (or `#/some/view?token=…`) and from the query parameters `client`, `gateway`,
- * `threads`, `engine`, `autostart=1` and `headless=1`. `unseen=1` is an alias of `headless=1`.
+ * `threads`, `engine`, `autostart=1` and `headless=1`.
  *
  * A generated client name is stored for this tab, so that a reloaded page is the same client. A first token is also
  * stored for other tabs, so that links can be opened in new ones. Several threads require cross-origin isolation.
@@ -69,7 +69,7 @@ export function readSettings(from: BrowserEnvironment): Settings {
     token: token ?? from.session.getItem(TOKEN_KEY) ?? from.shared.getItem(TOKEN_KEY) ?? '',
     client: clientName(query.get('client'), from),
     autostart: query.get('autostart') === '1',
-    headless: query.get('headless') === '1' || query.get('unseen') === '1',
+    headless: query.get('headless') === '1',
     threads: threadCounts(query.get('threads'), from),
     engine: query.get('engine') ?? '',
     isolated: from.isolated,

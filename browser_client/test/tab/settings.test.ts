@@ -73,9 +73,8 @@ describe('settings', () => {
     expect(read('http://h/').engine).toBe('');
   });
 
-  test('only headless=1 or its alias unseen=1 makes a tab headless', () => {
+  test('only headless=1 makes a tab headless', () => {
     expect(read('http://h/?headless=1').headless).toBe(true);
-    expect(read('http://h/?unseen=1').headless).toBe(true);
     expect(read('http://h/?headless=0').headless).toBe(false);
     expect(read('http://h/').headless).toBe(false);
   });

@@ -107,8 +107,5 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             download("monitoring", "rounds.csv"),
             download("report", "report.html"),
             download("exports", "report-with-photos.zip"),
-            # Earlier names of paths above, for dashboards that were opened before an upgrade.
-            route("GET", "/form", runs.form),
-            route("POST", "/runs/{run}/end", runs.cancel),
             *gateway_routes,
         ]

@@ -211,8 +211,8 @@ def browser_clients(
     Raises:
         ChromiumMissingError, ChromiumUnusableError: see ``find_chromium``.
     """
-    # The page treats ``unseen`` as an alias of ``headless``, and then loads no dashboard.
-    parameters = {"autostart": "1", "unseen": "1", "threads": threads, "engine": engine}
+    # A headless page loads no dashboard.
+    parameters = {"autostart": "1", "headless": "1", "threads": threads, "engine": engine}
     query = {key: value for key, value in parameters.items() if value}
     program = find_chromium()
     if shared := snap_folder(program):

@@ -33,7 +33,7 @@ from fedbus.bus.schemas.payload import payloads
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.tools.dashboard import downloads
 from fedbus.tools.dashboard.routes import with_dashboard
-from generators.gateway_routes import EARLIER, routes
+from generators.gateway_routes import routes
 from tests.broker.gateway.conftest import DEADLINE_S, JOIN, Talk, feed, readiness
 from tests.broker.gateway.rights_world import REASON, SCORE, FullRun, config_with, fields_with_objects
 from tests.conftest import wait_for
@@ -79,7 +79,6 @@ KIND_OF = {
 
 
 def kind_of_request(request: str) -> str:
-    request = EARLIER.get(request, request)
     return KIND_OF.get(request) or KIND_OF[request.split()[1]]
 
 

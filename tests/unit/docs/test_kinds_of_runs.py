@@ -49,7 +49,7 @@ READS_THE_KIND = re.compile(
     r"""
     \b(config|has)[?!]?\.(visitors|fit|sums)\b
     | (?<!\bin\ )(?<!\bof\ )(?<![\w.])[\w.]*config[?!]?\.sites\b  # A loop over the names is allowed.
-    | \.(has_real_users|has_class_sums|sends_sums)\b
+    | \.(has_class_sums|sends_sums)\b
     | [=!]=\ (CLASS_SUMS|["']class-sums["'])
     """,
     re.VERBOSE,
@@ -71,7 +71,7 @@ def test_no_display_reads_the_kind_of_a_run() -> None:
         "if started.config.sites:",
         "config.sites.length > 0",
         "view.has.fit ? a : b",
-        "not config.has_real_users",
+        "not config.has_class_sums",
         "config.strategy === 'class-sums'",
     ],
 )

@@ -5,14 +5,13 @@ from __future__ import annotations
 import ast
 import logging
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from fedbus.bus import manual
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.manual import POINTER, manual_pages, moved_page, with_local_pages, with_package_pages
+from fedbus.bus.manual import POINTER, manual_pages, with_local_pages, with_package_pages
 from fedbus.bus.process.logs import JsonFormatter, LineFormatter
 from fedbus.data.wording import OTHER_DATA
 from fedbus.tools.cli.shared.console import PlainConsole
@@ -56,18 +55,6 @@ def test_messages_name_pages_in_the_form_of_a_pointer() -> None:
                 # The address of a page at a gateway works everywhere.
                 text = message.replace("{address}/docs/", "")
                 assert not MENTION.search(POINTER.sub("", text)), f'{module}: write "see" before the page'
-
-
-@pytest.mark.upgrade
-def test_each_page_that_a_released_gateway_served_is_still_found() -> None:
-    listing = ["git", "ls-tree", "-r", "--name-only", "9026a199", "docs"]
-    files = subprocess.run(listing, cwd=ROOT, capture_output=True, text=True).stdout.split()
-    if not files:
-        pytest.skip("this clone lacks the released commit")
-    pages = manual_pages()
-    moved = [name for name in files if name.endswith(".md") and name not in pages]
-    assert [name for name in moved if moved_page(name, pages) not in pages] == []
-    assert moved_page("docs/guides/agents.md", pages) == "docs/use/agents.md"
 
 
 def test_the_manual_is_small() -> None:

@@ -54,6 +54,8 @@ def test_the_pytest_plugin_imports_nothing_until_a_fixture_is_used(tmp_path: Pat
     assert done.returncode == 0, done.stdout
 
 
-def test_names_of_earlier_versions_work() -> None:
-    assert fedbus.recording is fedbus.load_recording
-    assert fedbus.recording(SMALL_RUN).name == fedbus.load_recording(SMALL_RUN).name
+@pytest.mark.parametrize("package", ["agents", "bus"])
+def test_the_root_of_a_checkout_offers_no_second_copy_of_a_package(package: str) -> None:
+    words = (sys.executable, "-c", f"import {package}")
+    done = subprocess.run(words, cwd=Path(__file__).parents[3], capture_output=True, text=True, timeout=60, check=False)
+    assert done.stderr.endswith(f"{package} is a part of fedbus: import fedbus.{package}\n")

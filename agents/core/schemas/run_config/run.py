@@ -85,7 +85,6 @@ class RunConfig(Frozen):
         le=MAX_EXAMPLES_PER_USER,
         name="examples_per_user",
         option="--examples",
-        old_option="--images",
         first_screen=2,
         is_main=True,
         always_stored=True,
@@ -136,7 +135,6 @@ class RunConfig(Frozen):
         "Treatment of updates above the largest allowed norm: reject, or clip (scale down to that norm).",
         group="Aggregation",
         name="norm_action",
-        old_option="--over-norm",
         spellings={"reject": "refuse"},
         always_stored=True,
     )
@@ -350,16 +348,6 @@ class RunConfig(Frozen):
         """Whether clients get the server state as a control variate, and each user has one too."""
         # The strategy's class cannot declare this, because gateways, sites and views do not load it.
         return self.strategy == SCAFFOLD
-
-    @property
-    def real_users(self) -> tuple[str, ...]:
-        """Another name for ``sites``. Visitors are not among them."""
-        return self.sites
-
-    @property
-    def has_real_users(self) -> bool:
-        """Another name for ``population.keeps_examples``."""
-        return self.population.keeps_examples
 
     @property
     def has_held_out(self) -> bool:

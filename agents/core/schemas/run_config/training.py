@@ -153,7 +153,6 @@ class TrainingSpec(LocalMethods):
         "Examples to train on: misclassified (prediction differs from label) or all.",
         default_text="misclassified for shared image classifiers that already know their classes, else all",
         name="train_on",
-        old_option="--select",
         spellings={"misclassified": "mismatched"},
     )
     batch_size: int | None = setting(

@@ -1,17 +1,15 @@
 """Adapt typer's commands and groups to what every command of fedbus needs.
 
 - A command's module is imported only when the command is used, so that the others start fast (``lazy``).
-- Commands and options have *aliases*: other spellings, such as those of earlier versions, which no help shows.
 - ``--help`` fits on a screen, and ``--help-all`` has everything (``help_screens.py``).
 - An error names a setting by its key in backticks, which is replaced by the running command's option (``spelled``).
 
 A command's function can carry attributes, which decorators such as ``with_settings`` set: ``main_options`` for the
-short help, ``option_aliases``, and the ``claimed_parameter`` of ``claims``.
+short help, and the ``claimed_parameter`` of ``claims``.
 """
 
 from __future__ import annotations
 
-import copy
 from collections import UserDict
 from collections.abc import Callable, Iterable, Mapping
 from contextvars import ContextVar
@@ -32,22 +30,12 @@ from fedbus.bus.process.server_features import has_server_features, require_serv
 from fedbus.tools.cli.shared.help_screens import first_sentence, option_row, print_command_help, print_help
 from fedbus.tools.cli.shared.token_options import added_options, applied_options
 
-COMMAND_ALIASES = {"page": "dashboard", "import": "import-json"}
-"""Commands by their alias."""
-OPTION_ALIASES = {
-    "--go": "--start-round",
-    "--images": "--examples",
-    "--license": "--licence",
-    "--prefix": "--backbone-dtype",
-    "--speaker": "--user-pattern",
-}
-"""Options by their alias, in every ``AliasCommand`` that has the option. Settings of a run declare their own."""
 SITE_MODULES = frozenset(
     f"fedbus.tools.cli.sites.{name}" for name in ("helper", "site", "site_audit", "site_join", "site_studies")
 )
 """The modules with the commands of sites and helpers. All others need ``has_server_features``."""
 _available_options: ContextVar[frozenset[str]] = ContextVar("available_options", default=frozenset())
-"""The options of the running command. ``AliasCommand.invoke`` sets them for ``spelled``."""
+"""The options of the running command. ``FedbusCommand.invoke`` sets them for ``spelled``."""
 
 
 def spelled(text: str) -> str:
@@ -93,8 +81,8 @@ def _help_all_option() -> Any:
 _HELP_ALL = _help_all_option()
 
 
-class AliasGroup(TyperGroup):
-    """A group that finds its commands by their aliases too."""
+class FedbusGroup(TyperGroup):
+    """A group with a short and a complete help."""
 
     def get_params(self, ctx: Any) -> list[Any]:
         """Add ``--help-all``."""
@@ -105,10 +93,6 @@ class AliasGroup(TyperGroup):
             if getattr(option, "is_flag", False) and option.default is None:
                 option.default = False
         return [*options, _HELP_ALL]
-
-    def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        """Return the command of this name or alias, or ``None``."""
-        return super().get_command(ctx, COMMAND_ALIASES.get(cmd_name, cmd_name))
 
     def format_help(self, ctx: Any, formatter: Any, *, everything: bool = False) -> None:
         """Print each command with its first sentence, below its heading."""
@@ -121,8 +105,8 @@ class AliasGroup(TyperGroup):
         print_help(self, ctx, sections | options)
 
 
-class AliasCommand(TyperCommand):
-    """A command that accepts the aliases of its options too, and a token in a file."""
+class FedbusCommand(TyperCommand):
+    """A command with a short and a complete help, which also accepts a token in a file."""
 
     def __init__(self, *arguments: Any, **attributes: Any) -> None:
         super().__init__(*arguments, **attributes)
@@ -159,19 +143,6 @@ class AliasCommand(TyperCommand):
             raise
         finally:
             _available_options.reset(token)
-
-    def make_parser(self, ctx: Any) -> Any:
-        """Return a parser that also accepts the aliases. Only the parser gets them, so the help does not list them."""
-        parser = super().make_parser(ctx)
-        aliases = OPTION_ALIASES | getattr(self.callback, "option_aliases", {})
-        for option in self.params:
-            for alias, name in aliases.items():
-                if name in option.opts:
-                    hidden = copy.copy(option)
-                    hidden.opts = [alias]
-                    hidden.secondary_opts = []
-                    hidden.add_to_parser(parser, ctx)
-        return parser
 
 
 class _Commands(UserDict[str, Any]):
@@ -220,7 +191,7 @@ def _import_command(name: str, path: str) -> Any:
         command.name = name
         return command
     app = typer.Typer(add_completion=False)
-    app.command(name, cls=AliasCommand)(target)
+    app.command(name, cls=FedbusCommand)(target)
     return get_command(app)
 
 
@@ -240,9 +211,9 @@ def _with_own_classes(app: typer.Typer) -> typer.Typer:
     """Make a group, its commands and its subgroups use the classes of this module."""
     # Unless the group has chosen a class, typer has a placeholder object here.
     if not isinstance(app.info.cls, type):
-        app.info.cls = AliasGroup
+        app.info.cls = FedbusGroup
     for command in app.registered_commands:
-        command.cls = AliasCommand
+        command.cls = FedbusCommand
     for group in app.registered_groups:
         assert group.typer_instance is not None
         _with_own_classes(group.typer_instance)
@@ -251,7 +222,7 @@ def _with_own_classes(app: typer.Typer) -> typer.Typer:
 
 def lazy(
     paths: Mapping[str, Mapping[str, str]], overview: Mapping[str, Mapping[str, str]] | None = None
-) -> type[AliasGroup]:
+) -> type[FedbusGroup]:
     """Return a class for ``typer.Typer(cls=…)`` whose commands are imported only when they are used.
 
     Args:
@@ -260,7 +231,7 @@ def lazy(
             If they describe every command, ``--help-all`` does the same.
     """
 
-    class Group(AliasGroup):
+    class Group(FedbusGroup):
         def __init__(self, **attributes: Any) -> None:
             super().__init__(**{**attributes, "commands": _Commands(paths)})
 

@@ -66,11 +66,8 @@ def with_settings[C: Callable[..., Any]](
                 inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
             )
         command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
-        # Typer reads the signature, and ``AliasCommand`` the other two.
+        # Typer reads the signature, and ``FedbusCommand`` the main options.
         vars(command)["__signature__"] = inspect.Signature(parameters)
-        vars(command)["option_aliases"] = {
-            setting.old_option: setting.option for setting in settings if setting.old_option
-        }
         vars(command)["main_options"] = {setting.option for setting in settings if setting.is_main}
         return command
 

@@ -7,7 +7,6 @@ import pytest
 from fedbus.agents.core.client_protocol.error_codes import CloseReason
 from fedbus.agents.core.client_protocol.messages import Pong
 from fedbus.agents.gateway.driver.client_outbox import OUTBOX_CAPACITY, Outbox
-from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.byte_ranges import UnsatisfiableRangeError, parse_range
 
 
@@ -49,15 +48,3 @@ async def test_a_client_that_does_not_read_is_disconnected_when_its_queue_is_ful
     while not isinstance(found := await outbox.next(), CloseReason):
         assert found == [Pong()]
     assert found.code == 1008
-
-
-@pytest.mark.parametrize(
-    ("variables", "ban_s"),
-    [({}, 60.0), ({"SHUT_OUT_S": "5"}, 5.0), ({"BAN_S": "7"}, 7.0), ({"SHUT_OUT_S": "5", "BAN_S": "7"}, 7.0)],
-)
-def test_the_earlier_name_of_ban_s_counts_if_the_new_one_is_not_set(
-    monkeypatch: pytest.MonkeyPatch, variables: dict[str, str], ban_s: float
-) -> None:
-    for name, value in variables.items():
-        monkeypatch.setenv(f"FEDBUS_GATEWAY_{name}", value)
-    assert GatewaySettings().ban_s == ban_s

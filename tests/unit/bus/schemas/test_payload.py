@@ -10,16 +10,7 @@ from pydantic import BaseModel
 
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.object_references import BULK, Document, references
-from fedbus.bus.schemas.payload import (
-    EVERY_ROLE,
-    Live,
-    Payload,
-    Token,
-    UnknownRoleError,
-    messages_of,
-    new_role,
-    payloads,
-)
+from fedbus.bus.schemas.payload import EVERY_ROLE, Live, Payload, Token, UnknownRoleError, new_role, payloads
 from fedbus.bus.schemas.subjects import address, filter_of
 from fedbus.bus.schemas.values import Name, Ref
 from tests.support.builders import config, run_started
@@ -57,15 +48,6 @@ def test_two_messages_cannot_have_the_same_type() -> None:
         class Other(Payload):
             TYPE = "run.started"
             PUBLISHERS = ("porter",)
-
-
-def test_classes_of_earlier_releases_declare_their_publishers_as_said_by() -> None:
-    class DoorOpened(Payload):
-        TYPE = "door.opened"
-        SAID_BY = ("porter",)
-
-    assert DoorOpened.PUBLISHERS == ("porter",)
-    assert DoorOpened in messages_of("porter")
 
 
 @pytest.mark.parametrize(

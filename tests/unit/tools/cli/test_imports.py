@@ -44,7 +44,7 @@ def test_the_version_and_the_help_cost_almost_nothing(tmp_path: Path) -> None:
 
 
 def test_what_only_asks_the_bus_loads_nothing_that_trains_serves_or_draws(tmp_path: Path) -> None:
-    commands = ("env", "page", "run list --help", "token --help", "dlq --help", "agent --help")
+    commands = ("env", "dashboard", "run list --help", "token --help", "dlq --help", "agent --help")
     heavy = {command: names & HEAVY for command, names in imported(tmp_path, *commands).items()}
     assert heavy == {command: set() for command in commands}
 

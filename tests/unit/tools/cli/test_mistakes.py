@@ -22,7 +22,6 @@ MISTAKES = {
     "agent labeler": "'labeler' is not one of labeller,",
     "env king": "'king' is not one of cli,",
     "dashboard": "[no_fedbus_here]",
-    "page": "[no_fedbus_here]",
     "up --cluster 2": "--cluster is 1, 3 or 5",
     "up --nats-port 99999": "less than or equal to 65535",
     "up --store /proc/none": "/proc/none: No such file or directory",

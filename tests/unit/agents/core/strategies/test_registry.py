@@ -79,14 +79,24 @@ def test_every_strategy_of_the_package_is_found_by_its_own_name() -> None:
     assert {"fedavg", "median", "fedadam"} <= set(built_in())
 
 
+@pytest.mark.parametrize("prefix", ["", "fedbus."])
 @pytest.mark.parametrize(
-    ("stored", "name"), [("fedyogi:FedYogi", "fedyogi"), ("bulyan:Bulyan", "bulyan"), ("anchored:Anchored", "anchored")]
+    ("stored", "name"),
+    [
+        ("anchored:Anchored", "anchored"),
+        ("bulyan:Bulyan", "bulyan"),
+        ("class_sums:FromClassSums", "class-sums"),
+        ("fedadagrad:FedAdagrad", "fedadagrad"),
+        ("fedadam:FedAdam", "fedadam"),
+        ("fedavg:FedAvg", "fedavg"),
+        ("fedavgm:FedAvgM", "fedavgm"),
+        ("fedyogi:FedYogi", "fedyogi"),
+        ("multi_krum:MultiKrum", "multi-krum"),
+        ("trimmed_mean:TrimmedMean", "trimmed-mean"),
+    ],
 )
-def test_a_stored_run_may_name_the_earlier_module_of_a_class(
-    stored: str, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("FEDBUS_STRATEGIES", f"{package.__name__}.{stored}")
-    assert type(create_strategy(f"{package.__name__}.{stored}", {})) is built_in()[name]
+def test_a_stored_run_may_name_the_earlier_module_of_a_class(prefix: str, stored: str, name: str) -> None:
+    assert type(create_strategy(f"{prefix}agents.core.strategies.{stored}", {})) is built_in()[name]
 
 
 def test_a_strategy_is_added_with_one_file(

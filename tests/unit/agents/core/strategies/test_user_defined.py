@@ -1,61 +1,15 @@
-"""User-defined strategies aggregate a round, with the names of this release and with those of earlier ones."""
+"""User-defined strategies aggregate a round."""
 
 from __future__ import annotations
-
-import sys
-from collections.abc import Iterator
-from pathlib import Path
 
 import numpy as np
 import pytest
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.strategies.fedavg import FedAvg
+from fedbus.agents.core.strategies.registry import UnknownStrategyError, register_strategy
 from fedbus.strategies import LocalWork, Parts, RunningMean, Step, StoredUpdates, Strategy
 from tests.support.builders import BASE, Stream, assigned, config, planned, run_started, submitted
-
-EARLIER = '''
-from pydantic import Field
-from agents.core.strategies.gathering import EachUpdate
-from agents.core.strategies.strategy import Step, Strategy
-
-class TrimmedMean(Strategy[EachUpdate]):
-    """The mean at each coordinate without the largest and the smallest values there (Yin et al. 2018)."""
-
-    cut: float = Field(default=0.1, ge=0, lt=0.5)
-
-    def gather(self, parameters: int) -> EachUpdate:
-        return EachUpdate(parameters)
-
-    def step(self, gathered: EachUpdate, step: Step) -> None:
-        for block, values in gathered.blocks():  # float32 [updates, width]
-            values.sort(axis=0)
-            cut = int(self.cut * len(values))
-            step.model[block] = step.parent[block] + values[cut : len(values) - cut].mean(axis=0)
-
-
-from pydantic import Field
-from agents.core.strategies.gathering import RunningMean
-from agents.core.strategies.strategy import Step, Strategy
-
-class ServerMomentum(Strategy[RunningMean]):
-    """The model goes on where earlier rounds took it (Hsu et al. 2019, arXiv 1909.06335)."""
-
-    CLIPS = True  # updates are scaled down as those of fedavg are
-    VECTORS = ("v",)
-    beta: float = Field(default=0.9, ge=0, lt=1)
-
-    def gather(self, parameters: int) -> RunningMean:
-        return RunningMean(parameters)
-
-    def step(self, gathered: RunningMean, step: Step) -> None:
-        v = step.after["v"]
-        gathered.write(v)
-        if step.before is not None:  # as the round before left them; the first round has none
-            v += self.beta * step.before["v"]
-        step.model[:] = step.parent + v
-'''
-"""Both examples of docs/research/strategies.md in release 819cc67, unchanged."""
 
 
 class Largest(Strategy[StoredUpdates]):
@@ -69,11 +23,11 @@ class Largest(Strategy[StoredUpdates]):
             step.model[block] = step.parent[block] + values.max(axis=0)
 
 
-class EarlierSubclass(FedAvg):
-    """Overrides the accumulator of a built-in strategy by its earlier name."""
+class WithServer(FedAvg):
+    """Overrides the accumulator of a built-in strategy."""
 
-    def gather(self, parameters: int) -> RunningMean:
-        mean = super().gather(parameters)
+    def new_accumulator(self, parameters: int) -> RunningMean:
+        mean = super().new_accumulator(parameters)
         mean.add("server", [(slice(0, parameters), np.full(parameters, 6, np.float32))], 10)
         return mean
 
@@ -123,36 +77,20 @@ def change_of_model(strategy: str, settings: dict[str, float] | None = None) -> 
     return float(changes[0])
 
 
-@pytest.fixture
-def earlier_names() -> Iterator[None]:
-    """Forget the imports of ``agents`` after the test, because another test expects the warning of the first one."""
-    before = set(sys.modules)
-    yield
-    for name in set(sys.modules) - before:
-        if name.partition(".")[0] == "agents":
-            del sys.modules[name]
-
-
-@pytest.mark.usefixtures("earlier_names")
-@pytest.mark.filterwarnings("ignore:the package agents is part of fedbus now:DeprecationWarning")
 @pytest.mark.parametrize(
-    ("strategy", "settings", "expected"), [("TrimmedMean", {"cut": 0.2}, 2.0), ("ServerMomentum", {"beta": 0.5}, 1.2)]
+    ("strategy", "expected"), [(Largest, 1000), (WithServer, (10 * 6 + 12) / 20), (StepsPerUser, 2 / 5)]
 )
-def test_a_strategy_for_an_earlier_release_works_unchanged(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, strategy: str, settings: dict[str, float], expected: float
-) -> None:
-    (tmp_path / "earlier_strategies.py").write_text(EARLIER)
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setenv("FEDBUS_STRATEGIES", "earlier_strategies")
-    assert change_of_model(f"earlier_strategies:{strategy}", settings) == pytest.approx(expected, abs=1e-3)
-
-
-@pytest.mark.parametrize(
-    ("strategy", "expected"), [(Largest, 1000), (EarlierSubclass, (10 * 6 + 12) / 20), (StepsPerUser, 2 / 5)]
-)
-def test_a_strategy_defines_its_accumulator_by_either_name(
+def test_a_strategy_defines_its_accumulator(
     monkeypatch: pytest.MonkeyPatch, strategy: type[Strategy[RunningMean]], expected: float
 ) -> None:
     monkeypatch.setenv("FEDBUS_STRATEGIES", __name__)
     assert change_of_model(f"{__name__}:{strategy.__name__}") == pytest.approx(expected, abs=1e-3)
-    assert strategy.gather is strategy.new_accumulator
+
+
+def test_a_subclass_is_refused_if_its_accumulator_would_be_ignored() -> None:
+    class Gathering(FedAvg):
+        def gather(self, parameters: int) -> RunningMean:
+            return Works(parameters)
+
+    with pytest.raises(UnknownStrategyError, match="never calls the method gather"):
+        register_strategy(Gathering)

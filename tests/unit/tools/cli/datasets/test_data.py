@@ -249,7 +249,7 @@ def test_export_and_import_give_the_same_images_and_labels(tmp_path: Path) -> No
     assert run("export", USERS, "-o", tmp_path / "files").exit_code == 0
     labels = json.loads((tmp_path / "files" / LABELS_NAME).read_text())
     assert labels["train-40000"] == "sneaker"
-    result = run("import", tmp_path / "files", "-o", tmp_path / "back", "--model", DEFAULT_ARTIFACTS)
+    result = run("import-json", tmp_path / "files", "-o", tmp_path / "back", "--model", DEFAULT_ARTIFACTS)
     assert result.exit_code == 0, result.exception
     before, after = load_dataset(USERS), load_dataset(tmp_path / "back")
     assert np.array_equal(before.images, after.images)
@@ -269,7 +269,7 @@ def test_import_skips_broken_images_and_keeps_the_rest(tmp_path: Path) -> None:
         "link": "data:text/plain,hello",
     }
     (tmp_path / IMAGES_NAME).write_text(json.dumps(images))
-    assert run("import", tmp_path, "-o", tmp_path / "out").exit_code == 0
+    assert run("import-json", tmp_path, "-o", tmp_path / "out").exit_code == 0
     manifest = load_dataset(tmp_path / "out").manifest
     assert [entry.id for entry in manifest.entries] == ["good", "bare"]
     assert {entry.source for entry in manifest.skipped} == {"broken", "cut", "link"}
@@ -290,7 +290,7 @@ def test_files_that_do_not_fit_are_refused(images: Any, labels: Any, reason: str
         (tmp_path / IMAGES_NAME).write_text(images if isinstance(images, str) else json.dumps(images))
     if labels is not None:
         (tmp_path / LABELS_NAME).write_text(json.dumps(labels))
-    error = run("import", tmp_path, "-o", tmp_path / "out").exception
+    error = run("import-json", tmp_path, "-o", tmp_path / "out").exception
     assert isinstance(error, ExchangeError)
     assert reason in error.message
 
@@ -300,7 +300,7 @@ def test_labels_that_are_no_class_or_several_are_named(tmp_path: Path) -> None:
     save(picture(2), tmp_path / "in" / "bag" / "2.jpg")
     assert run("prepare", tmp_path / "in", "-o", tmp_path / "plain").exit_code == 0
     assert run("export", tmp_path / "plain", "-o", tmp_path / "files").exit_code == 0
-    result = run("import", tmp_path / "files", "-o", tmp_path / "back", "--model", DEFAULT_ARTIFACTS)
+    result = run("import-json", tmp_path / "files", "-o", tmp_path / "back", "--model", DEFAULT_ARTIFACTS)
     assert "1 labelled with one of 10 classes" in result.stdout
     assert "no label for images of these classes, which the model does not have: spoon" in result.stdout
 

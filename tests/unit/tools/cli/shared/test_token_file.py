@@ -8,14 +8,14 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from fedbus.tools.cli.shared.command_groups import AliasCommand
+from fedbus.tools.cli.shared.command_groups import FedbusCommand
 from fedbus.tools.cli.shared.token_options import MAX_FILE_BYTES, MAX_TOKEN_BYTES
 
 TOKEN = "fb_secret".ljust(MAX_TOKEN_BYTES, "x")
 app = typer.Typer()
 
 
-@app.command(cls=AliasCommand)
+@app.command(cls=FedbusCommand)
 def show(token: str = "") -> None:
     typer.echo(token, nl=False)
 
