@@ -38,7 +38,7 @@ from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.raw_sources import is_raw
-from fedbus.tools.starting.request import ARGUMENTS, RUN_FILE, RunRequest
+from fedbus.tools.starting.request import RunRequest
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
@@ -112,10 +112,7 @@ def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> Run
         draft = draft.changed(fields.DATA.to(_path_of(data)))
     if model is not None:
         draft = draft.changed(_source_of_model(model, draft))
-    # Without the argument ``data``, the settings are read as a run file's are, which prefers the default division of
-    # the examples among the users. With it, the division is adapted to the data.
-    conventions = RUN_FILE if data is None else ARGUMENTS
-    return RunRequest(draft, conventions)
+    return RunRequest(draft)
 
 
 def _parse_arguments(settings: Mapping[str, Any]) -> Draft:

@@ -150,7 +150,7 @@ ABOUT_RUN_SETTINGS = f"""A run has the same settings and defaults in all command
 
 - The **key** names a setting in run files, in sweep files and for `fedbus fork --set`. A dot separates a table from its
   setting: `training.epochs` is `epochs` under `[training]`, and `training={{"epochs": 2}}` in Python.
-- The **option** belongs to the [commands](commands.md) that start runs. `--quorum` also takes a count of updates.
+- The **option** belongs to the [commands](commands.md) that start runs. The quorum can also be a count of updates.
   Repeat an option for each entry of a list.
 - A run has at most {MAX_USERS:,} users, unless `fedbus.simulate` trains them with `own_data`."""
 

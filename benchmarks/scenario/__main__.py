@@ -37,7 +37,7 @@ from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.scenario.photos import TEACHER, example_photos
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import DEMO, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.views.run import RunView
 
 _TWENTY_USERS = {"users": 20, "examples_per_user": 20}
@@ -81,7 +81,7 @@ class Outcome(NamedTuple):
 
 def simulated(preparer: RunPreparer, settings: Settings) -> Outcome:
     """Prepare and simulate a run."""
-    prepared = preparer.prepare(RunRequest.from_settings(settings, DEMO))
+    prepared = preparer.prepare(RunRequest.from_settings(settings))
     run = simulate("benchmark", prepared.config, prepared.sources, SimulationOptions(workers=1))
     events = list(run.bus.log.without_envelopes())
     view = RunView.of(events)

@@ -1,4 +1,4 @@
-"""Each way to start a run keeps its released defaults: ``run_starts.json`` has their ``run.started``."""
+"""All ways to start a run have the same defaults: ``run_starts.json`` has their ``run.started``."""
 
 from __future__ import annotations
 

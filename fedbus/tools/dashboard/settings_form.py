@@ -28,6 +28,7 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.setting_list import Setting, all_settings, settings_with_options
 from fedbus.agents.core.schemas.setting_tables import flat, nested, tables_merged
 from fedbus.agents.core.strategies.registry import built_in
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.manifest import MANIFEST_NAME as ARTIFACTS_MANIFEST
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
@@ -44,7 +45,7 @@ from fedbus.tools.run_control.unused_examples import unused_in
 from fedbus.tools.starting.new_head import has_new_linear_head
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.recommended import recommended_settings
-from fedbus.tools.starting.request import FORM, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.server_data import has_imbalanced_labels
 
 Basis = RunStarted | RunSources | None
@@ -254,6 +255,9 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
     except RunFileError as error:
         cause = error.__context__
         return FormResult(None, dict(_by_field(cause)) if isinstance(cause, ValidationError) else {"": error.message})
+    except WrongUsageError as error:
+        faulty = next((name for name in texts if error.message.startswith(f"`{name}")), "")
+        return FormResult(None, {faulty: error.with_hint})
     except FedbusError as error:
         return FormResult(None, {"": error.with_hint})
 
@@ -279,7 +283,7 @@ def _run_of_form(draft: Draft, basis: RunStarted | RunSources) -> PreparedRun:
         # The new run reuses the earlier one's stored data and model, and inherits each setting that the draft lacks.
         return resolve_and_check(draft.changed(STORED_OBJECTS.to(objects_of(basis))), earlier=basis.config)
     draft = draft.changed(ARTIFACTS.to(basis.artifacts), DATA.to(basis.users))
-    run = RunPreparer().prepare(RunRequest(draft, FORM))
+    run = RunPreparer().prepare(RunRequest(draft))
     config = run.config
     # Partition the data once, only to raise PartitionError if that fails. ``unused_in`` also caches its result, so the
     # gateway's event loop need not partition them again for the run's notices.

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.visitors import MAX_PLACES
 from fedbus.agents.gateway.transport.request_body import Body
 from fedbus.data.class_descriptions import classes_in_json
 from fedbus.data.errors import ClassNamesError
-from fedbus.tools.starting.request import OPTIONS, RunRequest
+from fedbus.tools.starting.request import RunRequest
 
 Examples = Literal["texts", "multilingual", "photos"]
 ENCODERS: dict[Examples, str] = {
@@ -62,7 +62,7 @@ class VisitorForm(Body):
             fields.MODEL.to(ENCODERS[self.examples]),
             fields.CLASSES.to((self._classes_option(),)),
         )
-        return RunRequest(draft, OPTIONS, is_live=True)
+        return RunRequest(draft, is_live=True)
 
     def command(self) -> str:
         """Return the command that starts the run of a form without problems."""

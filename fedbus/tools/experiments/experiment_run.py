@@ -32,7 +32,7 @@ from fedbus.tools.run_control.scored_rows import needs_complete_rows
 from fedbus.tools.simulation.devices_by_name import with_files
 from fedbus.tools.simulation.engine_choice import torch_device
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import RUN_FILE, RunRequest
+from fedbus.tools.starting.request import RunRequest
 
 DEVICES = "devices"
 """A setting of experiments that a run file does not have, like those of ``Speed``: ``fedbus simulate --devices``."""
@@ -129,7 +129,7 @@ def resolve_run(
     # The text can name several files.
     devices = with_files(devices, lambda name: _path_if_file(folder, name))
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
-    request = RunRequest.from_settings(settings, RUN_FILE, folder)
+    request = RunRequest.from_settings(settings, folder)
     # Otherwise an entry without settings of the training would get class sums, and the next one FedAvg.
     request = replace(request, needs_training=fields.CLASSES not in request.draft)
     prepared = (preparer or RunPreparer()).prepare(request)
@@ -185,7 +185,7 @@ def with_digest(run: ExperimentRun) -> ExperimentRun:
         "partition": sources.partition,
         "devices": with_files(run.devices, _digest_if_file),
         "strategy": source_digests(type(strategy)),
-        # The defaults are part of the result, and the configuration has only the settings that were given.
+        # The defaults are part of the result, and the configuration lacks those that an event cannot hold.
         "strategy_settings": strategy.model_dump(),
     }
     if RESULTS:

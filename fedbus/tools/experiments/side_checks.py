@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.schemas.written_settings import file_names
+from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.data.dataset import load_dataset
 from fedbus.data.wording import number_of
 from fedbus.tools.experiments.dimensions import label_of
@@ -58,10 +59,7 @@ def _note_on_sizes(first: Side, second: Side) -> str:
 
 
 def _note_on_settings(first: ExperimentRun, second: ExperimentRun) -> str:
-    """Name the settings that differ, if there are several, because no single one then explains the result.
-
-    That easily happens by accident, since a run file has other defaults than the command line.
-    """
+    """Name the settings that differ, if there are several, because no single one then explains the result."""
     if first.is_central or second.is_central:
         return ""
     if first.config.learning.converges or second.config.learning.converges:
@@ -79,6 +77,9 @@ def _note_on_settings(first: ExperimentRun, second: ExperimentRun) -> str:
 
 def _flat_settings(run: ExperimentRun) -> dict[str, object]:
     settings = file_names(without_derived(run.config, run.config.model_dump(mode="json")))
+    # The defaults of a strategy follow from its name.
+    strategy = create_strategy(run.config.strategy, run.config.strategy_settings)
+    settings["strategy_settings"] = strategy.model_dump(exclude_defaults=True)
     return dict(flat({**settings, "sources.partition": run.sources.partition}))
 
 

@@ -1,10 +1,12 @@
-"""Convert the counts that options give into the values that a config stores.
+"""Convert the counts that people give into the values that a config stores.
 
-``--users`` counts only simulated users, while a config also counts those of edge sites. ``--quorum`` can be a number of
-updates, while a config has a fraction of the users.
+The setting ``users`` counts only simulated users, while a config also counts those of edge sites. A quorum can be a
+number of updates, while a config has a fraction of the users.
 """
 
 from __future__ import annotations
+
+from pathlib import Path
 
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
@@ -13,10 +15,10 @@ from fedbus.agents.runtime.location import read_edge
 from fedbus.tools.run_control.data_defaults import DEFAULT_USERS
 
 
-def convert_counts(draft: Draft, default_users: int = DEFAULT_USERS) -> Draft:
+def convert_counts(draft: Draft, default_users: int = DEFAULT_USERS, folder: Path = Path()) -> Draft:
     """Return the settings with the users of edge sites among ``users``, and with a count of updates as a fraction.
 
-    Values of a wrong type stay as they are, and are refused when the draft is resolved.
+    Values of a wrong type stay as they are, and are refused when the draft is resolved. Paths start at ``folder``.
 
     Raises:
         WrongUsageError: the run has no users, or the count is impossible.
@@ -24,11 +26,11 @@ def convert_counts(draft: Draft, default_users: int = DEFAULT_USERS) -> Draft:
     users = draft.get(fields.USERS) if fields.USERS in draft else default_users
     edges = draft.get(fields.EDGES)
     if edges and users is not None:
-        users += sum(len(read_edge(edge).users) for edge in edges)
+        users += sum(len(read_edge(folder / edge).users) for edge in edges)
         draft = draft.changed(fields.USERS.to(users))
     _check_has_users(draft)
 
-    updates = quorum_count(draft)
+    updates = _quorum_count(draft)
     if updates is None or users is None:
         return draft
     if updates != int(updates):
@@ -38,7 +40,7 @@ def convert_counts(draft: Draft, default_users: int = DEFAULT_USERS) -> Draft:
     return draft.changed(fields.QUORUM_FRACTION.to(updates / users))
 
 
-def quorum_count(draft: Draft) -> float | None:
+def _quorum_count(draft: Draft) -> float | None:
     """Return the quorum if it is above 1, and so means a number of updates."""
     quorum = draft.get(fields.QUORUM_FRACTION)
     return quorum if quorum is not None and quorum > 1 else None

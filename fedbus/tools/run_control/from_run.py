@@ -33,6 +33,7 @@ from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import some_of
 from fedbus.tools.own_code.source import code_digest
+from fedbus.tools.run_control.counts import convert_counts
 from fedbus.tools.run_control.data_defaults import PARTITION_PATHS
 from fedbus.tools.run_control.deletion.withdrawn_runs import SiteWithdrawnError
 from fedbus.tools.run_control.lineage import withdrawn_sites_in
@@ -91,7 +92,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
         FedbusError: the strategy, one of its settings or the encoding is unknown.
     """
     draft = await with_sites_of(bus, started, _parse_changes(started.config, changes))
-    return await successor_with(bus, started, choice, draft)
+    return await successor_with(bus, started, choice, convert_counts(draft, started.config.users))
 
 
 def _parse_changes(earlier: RunConfig, changes: Settings) -> Draft:

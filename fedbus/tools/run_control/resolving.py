@@ -7,6 +7,7 @@ work.
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -102,8 +103,17 @@ def resolve_and_check(
         draft = merge_settings(earlier, draft)
     run = resolve(draft, folder, origin)
     config = with_all_sites_in_each_total(run.config)
-    config = config.model_copy(update={"strategy_settings": check_settings(config).model_dump()})
+    config = config.model_copy(update={"strategy_settings": _all_strategy_settings(config)})
     return replace(run, config=config, earlier=earlier, changes=changes)
+
+
+def _all_strategy_settings(config: RunConfig) -> dict[str, bool | int | float | str]:
+    """Check the run's settings, and return those of its strategy with each default that an event can hold."""
+    settings = {}
+    for name, value in check_settings(config).model_dump().items():
+        if type(value) in (bool, int, str) or (type(value) is float and math.isfinite(value)):
+            settings[name] = value
+    return settings | {name: value for name, value in config.strategy_settings.items() if name not in settings}
 
 
 def _resolve(draft: Draft, folder: Path) -> PreparedRun:

@@ -47,7 +47,7 @@ def resolve_settings(content: Settings, folder: Path, where: str = "settings") -
 
 
 def resolve_choices(content: Settings, folder: Path = Path(), where: str = "settings") -> PreparedRun:
-    """Return the run as ``resolve_settings`` does, with the further steps that a command applies to its options.
+    """Return the run as ``resolve_settings`` does, with the further steps of each new run.
 
     These steps check that the settings fit each other, and write out the defaults of the aggregation strategy. If a
     model labels the examples, they also switch off the simulated label noise.

@@ -18,7 +18,7 @@ from fedbus.data.dataset import DatasetManifest
 from fedbus.statistics.fit_settings import FIXED, OF_AVERAGING
 from fedbus.statistics.fits.families import family_of
 from fedbus.tools.run_control.fit_start import formula_and_base
-from fedbus.tools.starting.request import DEMO, RunRequest
+from fedbus.tools.starting.request import RunRequest
 
 
 def names_fit(request: RunRequest) -> bool:
@@ -53,10 +53,8 @@ def _check_can_fit(request: RunRequest, name: FitName) -> None:
     for field in (fields.ARTIFACTS, fields.CODE, fields.INITIAL, fields.PYTHON, fields.EDGES):
         if request.draft.is_on(field):
             raise WrongUsageError(f"the {name} model cannot have `{field.key}`", hint="leave one of them out")
-    # A live run trains on native clients and browser tabs, unless it has sites. So does ``fedbus demo``, whose requests
-    # are recognised by their conventions for reading the settings.
-    trains_on_clients = request.is_live or request.conventions == DEMO
-    if trains_on_clients and not request.knows_sites:
+    # A live run trains on native clients and browser tabs, unless it has sites.
+    if request.is_live and not request.knows_sites:
         raise WrongUsageError(
             f"the {name} model needs sites or a simulation, because clients and tabs do not compute sums",
             hint="use fedbus simulate, or fedbus run start --sites all --like schema.json",

@@ -1,8 +1,4 @@
-"""Give a head that knows ImageNet's classes the default settings with which it learns better and faster.
-
-Every way to start a run applies them. Only the demo also anchors the bundled model, which then forgets less, but is
-less accurate over all classes.
-"""
+"""Give a head that knows ImageNet's classes the default settings with which it learns better and faster."""
 
 from __future__ import annotations
 
@@ -18,7 +14,6 @@ from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.strategies.fedavg import Anchored, FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest, load_manifest
 from fedbus.tools.run_control.parsing import with_masks_expanded
 
@@ -47,7 +42,7 @@ class Recommendation(NamedTuple):
         return Draft(nested({self.path: float(self.value) if is_number else self.value}))
 
     def sentence(self, subject: str) -> str:
-        """Return the note that a subject, such as "the demo", follows the recommendation."""
+        """Return the note that a subject, such as "this model", follows the recommendation."""
         setting = all_settings()[self.path]
         joiner = "." if setting.is_repeated else "="
         mentions = " ".join(f"`{setting.key}{joiner}{entry}`" for entry in self.value.split())
@@ -58,13 +53,6 @@ _FAST = Recommendation(fields.CORRECTIONS.path, "fast", "skips half the patches 
 _FASTEST = Recommendation(
     fields.CORRECTIONS.path, "fastest", "skips photos without a label, and 3 of 4 patches of each copy"
 )
-
-
-def recommended_for_demo(chosen: Draft, users: Path, artifacts: Path) -> list[Recommendation]:
-    """Return the recommendations of ``fedbus demo`` for the folders of a dataset and a model."""
-    if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
-        return list(_strategy(chosen, Anchored.NAME))
-    return recommended_settings(chosen, artifacts)
 
 
 def recommended_settings(chosen: Draft, artifacts: Path) -> list[Recommendation]:

@@ -1,4 +1,4 @@
-"""Define the request for a new run: its parsed settings, and the way in which they were given."""
+"""Define the request for a run, with settings that mean the same in commands, Python, files and the form."""
 
 from __future__ import annotations
 
@@ -14,40 +14,6 @@ from fedbus.bus.interface import EventBus
 from fedbus.tools.run_control.parsing import parse_draft
 from fedbus.tools.run_control.run_file import read_toml
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
-
-
-@dataclass(frozen=True, kw_only=True)
-class Conventions:
-    """The ways in which commands, Python functions, run files and the dashboard read the same settings differently.
-
-    Attributes:
-        prefers_default_partition: the partition is normally adapted to a prepared dataset. With this flag, a request
-            with a labeller or a number of examples keeps the default one if it names the artifacts of a model, or if
-            the dataset suits the model that comes with fedbus and has enough examples.
-        converts_counts: numbers are converted from the way in which people count. ``users`` may include users who are
-            held out for evaluation, and does not include those at edges.
-            A quorum above 1 is a number of updates, and not a fraction.
-        stores_defaults: the run's stored config also lists the strategy's default settings, and has no label noise if
-            a labeller supplies the labels. This changes the config's digest, but not the trained model.
-        is_demo: the bundled model gets the strategy of ``recommended_for_demo``.
-    """
-
-    prefers_default_partition: bool = False
-    converts_counts: bool = False
-    stores_defaults: bool = False
-    is_demo: bool = False
-
-
-ARGUMENTS = Conventions()
-"""For a Python function that gets the argument ``data``. Without that argument, it uses ``RUN_FILE``."""
-RUN_FILE = Conventions(prefers_default_partition=True)
-"""For a TOML file with the settings of a run."""
-FORM = Conventions(prefers_default_partition=True, stores_defaults=True)
-"""For the dashboard's form."""
-OPTIONS = Conventions(converts_counts=True, stores_defaults=True)
-"""For the options of a command."""
-DEMO = replace(OPTIONS, is_demo=True)
-"""For the options of ``fedbus demo``."""
 
 
 @dataclass(frozen=True)
@@ -66,7 +32,6 @@ class RunRequest:
     """
 
     draft: Draft
-    conventions: Conventions
     folder: Path = Path()
     origin: str = "settings"
     knows_sites: bool = False
@@ -77,17 +42,12 @@ class RunRequest:
     @classmethod
     def from_file(cls, path: Path) -> RunRequest:
         """Read a run file. Raise RunFileError if it is not valid TOML."""
-        return cls(parse_draft(read_toml(path)), RUN_FILE, path.parent, str(path))
+        return cls(parse_draft(read_toml(path)), path.parent, str(path))
 
     @classmethod
-    def from_settings(cls, settings: Settings, conventions: Conventions, folder: Path = Path()) -> RunRequest:
+    def from_settings(cls, settings: Settings, folder: Path = Path()) -> RunRequest:
         """Parse settings with the structure of a run file. Raise RunFileError if that structure is wrong."""
-        return cls(parse_draft(settings), conventions, folder)
-
-    @classmethod
-    def from_options(cls, settings: Settings, conventions: Conventions = OPTIONS) -> RunRequest:
-        """Take the settings of options or of a form, which already have the names and values of ``RunConfig``."""
-        return cls(Draft(settings), conventions)
+        return cls(parse_draft(settings), folder)
 
     @property
     def is_for_visitors(self) -> bool:

@@ -10,7 +10,6 @@ import math
 from collections import Counter
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from numbers import Real
 from pathlib import Path
 from typing import NamedTuple
@@ -27,7 +26,6 @@ from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec, R
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.dataset import MANIFEST_NAME, load_dataset
@@ -104,9 +102,7 @@ class ServerData:
             request = request.without(fields.HELD_OUT)
         if converted.artifacts:
             request = request.changed(fields.ARTIFACTS.to(converted.artifacts))
-        # Clearing this flag makes ``with_artifacts_and_partition`` adapt the partition to the converted data in any
-        # case.
-        return replace(request, conventions=replace(request.conventions, prefers_default_partition=False))
+        return request
 
     def with_artifacts_and_partition(self, request: RunRequest) -> RunRequest:
         """Return the request with the artifacts and the partition that its dataset needs, unless it names them."""
@@ -114,30 +110,12 @@ class ServerData:
         if data is None:
             return request
         draft = request.draft
-        # Neither a fit nor own code needs a network built.
-        is_fit = fields.FIT in draft
-        has_model = is_fit or fields.ARTIFACTS in draft or draft.get(fields.TASK_TYPE) == OWN_CODE
-        is_dataset = (data / MANIFEST_NAME).is_file()
-
-        # The partition is normally adapted to the dataset. Run files and the dashboard prefer the default one instead,
-        # unless it would leave out examples that cost nothing.
-        has_size = fields.EXAMPLES_PER_USER in draft or _has_labeller(draft) or is_sample(data)
-        prefers_default = request.conventions.prefers_default_partition and (has_size or not is_dataset)
-        if prefers_default and not is_fit and request.source(fields.CODE) is None:
-            if has_model or not is_dataset:
-                return request
-            artifacts = self._artifacts_once(draft, data)
-            # Without a named model, the default partition stays only if the bundled model suits the dataset and that is
-            # large enough.
-            if artifacts != DEFAULT_ARTIFACTS or _needed_examples(draft) > len(manifest_in(data).entries):
-                request = self._with_partition(request, data)
-            return _with_artifacts(request, artifacts)
-
-        if not is_dataset:
+        if not (data / MANIFEST_NAME).is_file():
             # This raises an error that explains what the folder has instead.
             load_dataset(data)
         request = self._with_partition(request, data)
-        if has_model:
+        # Neither a fit nor own code needs a network built.
+        if fields.FIT in draft or fields.ARTIFACTS in draft or draft.get(fields.TASK_TYPE) == OWN_CODE:
             return request
         return _with_artifacts(request, self._artifacts_once(draft, data))
 
@@ -213,9 +191,9 @@ class ServerData:
             chosen = partition_for(
                 dataset, users=users, examples=examples, partition=scheme, has_labeller=_has_labeller(draft)
             )
-        # In these schemes, each person in the data is a user. With ``converts_counts``, the requested number of users
-        # may include the persons who were held out, and who therefore cannot train.
-        if request.conventions.converts_counts and chosen.partition in (BY_USER, "by-folder"):
+        # In these schemes, each person in the data is a user. The requested number of users may include the persons
+        # who were held out, and who therefore cannot train.
+        if chosen.partition in (BY_USER, "by-folder"):
             chosen = self._without_held_out_users(chosen, data)
         if self._is_converted(data):
             # This raises an error for an impossible partition, before a model or labels cost time and money.

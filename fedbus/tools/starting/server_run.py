@@ -7,11 +7,10 @@ from dataclasses import replace
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.location import read_edge
 from fedbus.data.errors import PreparationError
-from fedbus.tools.run_control.counts import convert_counts, quorum_count
+from fedbus.tools.run_control.counts import convert_counts
 from fedbus.tools.run_control.manifest_cache import manifest_in
-from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve, resolve_and_check, sources_in
+from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check, sources_in
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.code_run import read_code, with_code
 from fedbus.tools.starting.fit_run import names_fit, with_task_type
@@ -19,7 +18,7 @@ from fedbus.tools.starting.new_head import with_head_strategy
 from fedbus.tools.starting.own_classes import check_own_classes, with_teacher_and_student
 from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.raw_sources import is_raw
-from fedbus.tools.starting.recommended import recommended_for_demo, recommended_settings
+from fedbus.tools.starting.recommended import recommended_settings
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.server_data import ServerData, with_criterion
@@ -41,12 +40,10 @@ class RunOnServer(RunKind):
         check_sources(request)
         has_own_classes = fields.CLASSES in request.draft
 
-        if code and code.data:
-            # The requester's code loads the data itself, so no dataset has to be prepared. Only a quorum that is a
-            # number of updates has to become a fraction.
-            request = replace(request, draft=convert_counts(request.draft))
-        else:
+        # Code that loads its data itself needs no dataset.
+        if not (code and code.data):
             request = self._with_data(request)
+        request = replace(request, draft=convert_counts(request.draft, folder=request.folder))
 
         if request.draft.is_on(fields.FIT):
             training_folder = sources_in(request.draft, request.folder).users
@@ -61,8 +58,7 @@ class RunOnServer(RunKind):
         if not (has_own_scores or request.draft.is_on(fields.FIT) or STORED_OBJECTS in request.draft):
             request = with_criterion(request)
 
-        resolver = resolve_and_check if request.conventions.stores_defaults else resolve
-        run = resolver(request.draft, request.folder, request.origin)
+        run = resolve_and_check(request.draft, request.folder, request.origin)
         if code:
             return with_code(run, code)
         note_crop(run, self._workspace.note_once)
@@ -85,35 +81,18 @@ class RunOnServer(RunKind):
         if needs_artifacts and trains_artifacts and not is_raw(request.source(fields.DATA)):
             check_sources(request)
             return self._with_data(request).draft
-        draft = request.draft
-        if not request.conventions.converts_counts:
-            return draft
-        # A quorum that is a number of updates becomes a fraction of the users, whose number only a dataset can supply.
-        if quorum_count(draft) and fields.USERS not in draft:
-            raise WrongUsageError("with data that are not prepared, a count for `quorum.fraction` needs `users`")
-        return convert_counts(draft)
+        return request.draft
 
     def _with_data(self, request: RunRequest) -> RunRequest:
-        """Return the request with prepared data, artifacts, a partition and a quorum that suit each other."""
+        """Return the request with prepared data, artifacts and a partition that suit each other."""
         request = self._data.with_datasets(_without_sample_beside_edges(request))
-        request = self._data.with_artifacts_and_partition(request)
-        if request.conventions.converts_counts:
-            # A run's config needs the quorum as a fraction. Its ``users`` must also include those at edges, whom the
-            # requester does not count.
-            return replace(request, draft=convert_counts(request.draft))
-        return request
+        return self._data.with_artifacts_and_partition(request)
 
     def _with_recommendations(self, request: RunRequest) -> RunRequest:
         """Add recommended values for settings that the request leaves open, and report each to the requester."""
         sources = sources_in(request.draft, request.folder)
-        if request.conventions.is_demo:
-            subject = "the demo"
-            recommendations = recommended_for_demo(request.draft, sources.users, sources.artifacts)
-        else:
-            subject = "this model"
-            recommendations = recommended_settings(request.draft, sources.artifacts)
-        for recommendation in recommendations:
-            self._workspace.note_once(recommendation.sentence(subject))
+        for recommendation in recommended_settings(request.draft, sources.artifacts):
+            self._workspace.note_once(recommendation.sentence("this model"))
             request = request.changed(recommendation.draft)
         return request
 
@@ -124,8 +103,7 @@ def _without_sample_beside_edges(request: RunRequest) -> RunRequest:
     edges = draft.get(fields.EDGES)
     if not edges or fields.USERS in draft or fields.DATA in draft or STORED_OBJECTS in draft:
         return request
-    at_edges = sum(len(read_edge(request.folder / edge).users) for edge in edges)
-    return request.changed(fields.USERS.to(0 if request.conventions.converts_counts else at_edges))
+    return request.changed(fields.USERS.to(0))
 
 
 def check_sources(request: RunRequest) -> None:

@@ -103,7 +103,7 @@ async def test_a_form_starts_a_run_and_its_first_round(gateway: Gateway, page: h
     [
         ({"rounds": "0"}, "rounds", "greater than or equal to 1"),
         ({"users": "ten"}, "users", "whole number"),
-        ({"quorum.fraction": "1.5"}, "quorum.fraction", "less than or equal to 1"),
+        ({"quorum.fraction": "1.5"}, "quorum.fraction", "or a whole number of updates"),
         ({"training.encoding": "int3"}, "", "int3"),
         ({"sources.data": "/etc"}, "sources.data", "no such setting"),
     ],

@@ -15,7 +15,7 @@ from fedbus.data.preparing.options import Preparation
 from fedbus.tools.dashboard.settings_form import LabelledSources, fields
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import ARGUMENTS, RUN_FILE, RunRequest
+from fedbus.tools.starting.request import RunRequest
 
 
 @pytest.fixture
@@ -179,11 +179,10 @@ def test_copies_join_persons_unless_that_chains_them_all():
     assert np.array_equal(Related(groups_of((np.arange(100) + 1) // 2), persons).groups, persons)
 
 
-@pytest.mark.parametrize("conventions", [ARGUMENTS, RUN_FILE], ids=["arguments", "run file"])
-def test_a_fit_gets_all_training_rows(conventions, tmp_path):
+def test_a_fit_gets_all_training_rows(tmp_path):
     data = fedbus.prepare(patients(2_555), tmp_path / "data")
     settings = {"sources": {"data": str(data.folder / "users"), "model": "linear"}}
-    config = RunPreparer().prepare(RunRequest.from_settings(settings, conventions)).config
+    config = RunPreparer().prepare(RunRequest.from_settings(settings)).config
     assert (data.summary.examples, config.users, config.images_per_user) == (2_044, 10, 205)
 
 

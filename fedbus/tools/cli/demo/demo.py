@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack, nullcontext, suppress
+from dataclasses import replace
 from pathlib import Path
 from subprocess import Popen
 from typing import Annotated, Any
@@ -66,7 +67,7 @@ from fedbus.tools.starting.photo_labels import download_labeller
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.recommended import ENCODING
-from fedbus.tools.starting.request import DEMO, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.server_run import check_sources
 from fedbus.tools.system.chromium import check_page, find_chromium
 from fedbus.tools.system.client_mix import ClientMix
@@ -81,7 +82,7 @@ _REMOTE_LABELLER = "openai"
 # ``default_text`` only changes how --help describes a default, because the demo chooses its defaults to suit the model.
 @with_settings(
     without=["sources.sites"],
-    strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
+    strategy={"default_text": "fedavg, or one that forgets less for a head that knows ImageNet"},
     encoding={"default_text": f"float32, or {ENCODING} in rows of a head that knows ImageNet"},
     corrections={"default_text": "exact, or fastest for a ViT that knows ImageNet"},
 )
@@ -205,7 +206,7 @@ def demo(
 
 def checked_request(options: Mapping[str, Any]) -> tuple[RunRequest, LabellingSpec]:
     """Return the request in the demo's options, and its labelling. These checks need neither torch nor a model."""
-    request = with_teacher_and_student(request_of(options, conventions=DEMO))
+    request = with_teacher_and_student(replace(request_of(options), is_live=True))
     check_sources(request)
     data = options["data"]
     if data is not None and not data.exists():

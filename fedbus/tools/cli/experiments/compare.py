@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.cli.experiments.experiment_display import simulate_and_show
@@ -74,7 +75,7 @@ def compare(
     comparison with the seeds that have finished.
     """
     wanted_measures = measures_of(metric)
-    request = RunRequest.from_options(given_settings(options))
+    request = RunRequest(Draft(given_settings(options)))
     # Adapt the settings of both methods to the data.
     shared_settings = RunPreparer(TerminalListener()).fit_shared(
         request, needs_artifacts=not are_only_fits((first, second))

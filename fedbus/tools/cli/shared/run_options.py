@@ -22,7 +22,7 @@ from fedbus.tools.cli.shared.options import given_options, given_settings
 from fedbus.tools.cli.shared.terminal_listener import TerminalListener
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import OPTIONS, RUN_FILE, Conventions, RunRequest
+from fedbus.tools.starting.request import RunRequest
 
 RunName = Annotated[str, typer.Option("--name", help="Name of the run. Default: a name with the current time.")]
 ConfigFile = Annotated[
@@ -31,9 +31,7 @@ ConfigFile = Annotated[
 ]
 
 
-def request_of(
-    options: Mapping[str, Any], config_file: Path | None = None, conventions: Conventions = OPTIONS
-) -> RunRequest:
+def request_of(options: Mapping[str, Any], config_file: Path | None = None) -> RunRequest:
     """Return the request in the options of a command, or in its run file.
 
     Raises:
@@ -50,14 +48,12 @@ def request_of(
     # The table of simulated stragglers can lack its fraction only if --drop-stragglers alone has created it.
     if fields.STRAGGLERS in draft and fields.STRAGGLER_FRACTION not in draft:
         raise typer.BadParameter("--drop-stragglers needs --stragglers")
-    return RunRequest(draft, conventions)
+    return RunRequest(draft)
 
 
 def prepare_in_terminal(request: RunRequest) -> PreparedRun:
     """Prepare a run with progress bars, and print the choices. This raises the errors of ``RunPreparer.prepare``."""
-    # The notes on a run file go to standard error.
-    listener = TerminalListener(print_progress) if request.conventions is RUN_FILE else TerminalListener()
-    return RunPreparer(listener).prepare(request, print_defaults)
+    return RunPreparer(TerminalListener()).prepare(request, print_defaults)
 
 
 def check_labeller(draft: Draft) -> LabellingSpec:

@@ -17,6 +17,7 @@ from fedbus.agents.core.strategies import adaptive
 from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.core.strategies.registry import UnknownStrategyError
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.data.errors import DatasetError
 from fedbus.tools.experiments import experiment_run, strategy_source
 from fedbus.tools.experiments.sweep_file import MAX_RUNS, read_sweep_file, sweep_of
 from fedbus.tools.experiments.sweep_grid import SweepGrid
@@ -90,12 +91,16 @@ def test_rows_and_columns_divide_the_dimensions():
         ({"runs": [{"name": "a"}, {"name": "b", "seed": 3}]}, "b sets a seed"),
         ({"runs": [{"name": "a"}], "grid": {"run": [{"name": "b"}]}}, "rename"),
         ({"runs": {"name": "a"}}, "list of tables"),
-        ({"sources": {"data": "nowhere"}}, "nowhere does not exist"),
     ],
 )
 def test_a_wrong_file_is_refused_before_anything_runs(content: dict[str, Any], problem: str):
     with pytest.raises(RunFileError, match=problem):
         sweep_with(**content)
+
+
+def test_missing_data_are_refused_before_anything_runs():
+    with pytest.raises(DatasetError, match="nowhere does not exist"):
+        sweep_with(sources={"data": "nowhere"})
 
 
 def test_an_unknown_strategy_is_refused_before_anything_runs():
@@ -156,9 +161,9 @@ def test_a_grid_can_name_strategies_after_their_settings(content: dict[str, Any]
 def test_settings_for_any_strategy_stay_until_an_entry_replaces_the_strategy():
     runs = [{"name": "a", "strategy": "fedadam"}, {"name": "b", "strategy": "fedyogi"}]
     settings = {"strategy_settings": {"tau": 0.1}}
-    assert [run.config.strategy_settings for run in sweep_with(**settings, runs=runs).runs] == [{"tau": 0.1}] * 2
+    assert [run.config.strategy_settings["tau"] for run in sweep_with(**settings, runs=runs).runs] == [0.1, 0.1]
     sweep = sweep_with(**settings, strategy="fedadam", runs=runs)
-    assert [run.config.strategy_settings for run in sweep.runs] == [{"tau": 0.1}, {}]
+    assert [run.config.strategy_settings["tau"] for run in sweep.runs] == [0.1, 0.001]
 
 
 @pytest.mark.parametrize(

@@ -31,7 +31,7 @@ from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources, objects_of
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import OPTIONS, RUN_FILE, Conventions, RunRequest
+from fedbus.tools.starting.request import RunRequest
 
 UNUSED = "The run uses 6 of the 30 training examples of mine"
 
@@ -119,10 +119,15 @@ def test_a_run_with_sites_has_no_wrong_labels_and_names_what_comes_from_the_samp
     assert seen == SEEN_BY_EDGES
 
 
-@pytest.mark.parametrize("conventions", [OPTIONS, RUN_FILE])
-def test_a_run_with_sites_gets_no_users_from_the_sample_by_default(site: str, conventions: Conventions) -> None:
-    request = RunRequest.from_settings({"sources": {"sites": [site]}}, conventions)
+def test_a_run_with_sites_gets_no_users_from_the_sample_by_default(site: str) -> None:
+    request = RunRequest.from_settings({"sources": {"sites": [site]}})
     assert RunPreparer().prepare(request).config.users == 2
+
+
+def test_the_users_of_a_site_are_added_to_those_of_a_run_file(site: str) -> None:
+    file = Path(site)
+    request = RunRequest.from_settings({"users": 3, "sources": {"sites": [file.name]}}, file.parent)
+    assert RunPreparer().prepare(request).config.users == 5
 
 
 def test_the_file_of_an_earlier_site_works(own: Path, site: str) -> None:

@@ -42,7 +42,7 @@ from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from fedbus.tools.run_control.run_toml import settings_toml
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import OPTIONS, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from tests.support.builders import run_started
 from tests.support.run_options import run_in_file
 
@@ -140,7 +140,7 @@ def test_the_default_delta_stays_below_one_over_the_users(users: int, delta: flo
 
 def test_an_asynchronous_run_needs_no_further_setting() -> None:
     settings = {"protection": True, "asynchronous": {"buffer": 50}, "sources": {"data": DEFAULT_USERS_DATA}}
-    run = RunPreparer().prepare(RunRequest.from_settings(settings, OPTIONS)).config
+    run = RunPreparer().prepare(RunRequest.from_settings(settings)).config
     assert run.asynchronous is not None
     assert run.asynchronous.staleness_exponent == 0
 

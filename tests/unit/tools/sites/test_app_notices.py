@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas import fields
 from fedbus.tools.own_code.source import read_source
 from fedbus.tools.run_control.code_notices import code_notices
 from fedbus.tools.starting.code_settings import with_code_settings
-from fedbus.tools.starting.request import ARGUMENTS, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from tests.support.builders import config
 
 PROJECT = """
@@ -108,7 +108,7 @@ def test_each_difference_is_named(tmp_path, app, settings, expected):
     ],
 )
 def test_a_run_does_what_the_server_app_would_unless_told_otherwise(tmp_path, app, chosen, expected):
-    request = RunRequest.from_settings(chosen, ARGUMENTS)
+    request = RunRequest.from_settings(chosen)
     draft = with_code_settings(request, read_source(app_with(tmp_path, **app))).draft
     assert (draft.get(fields.ROUNDS), draft.get(fields.STRATEGY), draft.table(fields.PARAMS)) == expected
 

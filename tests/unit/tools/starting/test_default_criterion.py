@@ -11,7 +11,7 @@ from fedbus.agents.core.schemas import fields
 from fedbus.tools.dashboard import settings_form
 from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.starting.request import RUN_FILE, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.server_data import with_criterion
 
 
@@ -27,7 +27,7 @@ from fedbus.tools.starting.server_data import with_criterion
 def test_auto_is_the_default_for_imbalanced_labels(tmp_path, ill, settings, criterion):
     rows = pd.DataFrame({"age": np.random.default_rng(0).normal(size=100), "ill": np.arange(100) < ill})
     fedbus.prepare(rows, tmp_path / "data", label="ill", held_out=0.2)
-    request = RunRequest.from_settings({"sources": {"data": "data/users"}, **settings}, RUN_FILE, tmp_path)
+    request = RunRequest.from_settings({"sources": {"data": "data/users"}, **settings}, tmp_path)
     assert with_criterion(request).draft.written(fields.BEST_BY) == criterion
 
 

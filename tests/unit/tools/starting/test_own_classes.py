@@ -38,7 +38,7 @@ from fedbus.tools.starting.own_classes import checked_for_labeller, with_teacher
 from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.raw_sources import prepare_raw
-from fedbus.tools.starting.request import RUN_FILE, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from tests.conftest import BuiltOnce
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
@@ -88,7 +88,7 @@ def server(shop: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
 
 def request(shop: Path, sources: dict[str, Any], **settings: Any) -> RunRequest:
     sources = {"data": "photos", "model": "vit", "classes": "classes.csv"} | sources
-    return RunRequest.from_settings({"labelling": OPENAI, "sources": sources, **settings}, RUN_FILE, shop)
+    return RunRequest.from_settings({"labelling": OPENAI, "sources": sources, **settings}, shop)
 
 
 @pytest.fixture
@@ -265,7 +265,7 @@ def test_the_classes_of_a_model_settle_an_unclear_layout(shop: Path, server: Lab
     for thing, path in {"apple": "Pets/Cat/Siamese", "leek": "Insects/Bee/Queen"}.items():
         write_photos(tmp_path / path, thing, range(5))
     settings = {"labelling": OPENAI, "sources": {"data": tmp_path, "model": "vit"}}
-    run = RunPreparer(data_folder=shop / "out").prepare(RunRequest.from_settings(settings, RUN_FILE, shop))
+    run = RunPreparer(data_folder=shop / "out").prepare(RunRequest.from_settings(settings, shop))
     assert {photo.label for photo in manifest_in(run.files.evaluated_on).entries} == {"cat", "bee"}
     assert run.config.strategy == "fedavg"
 

@@ -6,13 +6,13 @@ import pytest
 
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.tools.starting.plan_run import check_plan_sources
-from fedbus.tools.starting.request import RUN_FILE, RunRequest
+from fedbus.tools.starting.request import RunRequest
 
 PLAN = {"plan": "plan.toml"}
 
 
 def at_sites(**settings: object) -> RunRequest:
-    return replace(RunRequest.from_settings(settings, RUN_FILE), knows_sites=True)
+    return replace(RunRequest.from_settings(settings), knows_sites=True)
 
 
 @pytest.mark.parametrize(
@@ -34,4 +34,4 @@ def test_other_data_and_models_are_refused_only_beside_a_plan(sources: dict, set
 def test_a_plan_needs_sites() -> None:
     check_plan_sources(at_sites(sources=PLAN))
     with pytest.raises(WrongUsageError, match="sites"):
-        check_plan_sources(RunRequest.from_settings({"sources": PLAN}, RUN_FILE))
+        check_plan_sources(RunRequest.from_settings({"sources": PLAN}))

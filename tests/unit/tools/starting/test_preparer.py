@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from contextlib import closing
 from pathlib import Path
 
@@ -9,10 +10,12 @@ import pytest
 from PIL import Image
 
 import fedbus
+from fedbus.agents.core.strategies.fedavg import FedAvg
+from fedbus.agents.core.strategies.registry import register_strategy
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import RUN_FILE, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from tests.broker.gateway.test_data import heart, photos
 
 
@@ -26,7 +29,7 @@ def test_runs_share_their_datasets_until_the_preparer_is_closed(archive: Path) -
     with closing(RunPreparer()) as preparer:
         first, second, other_split = (
             preparer.prepare(
-                RunRequest.from_settings({**own, "sources": {"data": archive.name}}, RUN_FILE, archive.parent)
+                RunRequest.from_settings({**own, "sources": {"data": archive.name}}, archive.parent)
             ).files.users
             for own in ({}, {"rounds": 3}, {"seed": 1})
         )
@@ -60,7 +63,7 @@ def test_held_out_examples_can_be_raw_too(archive: Path) -> None:
 def test_a_wrong_request_is_refused_before_any_work(archive: Path, settings: dict, sources: dict, problem: str) -> None:
     with pytest.raises(fedbus.FedbusError, match=problem):
         RunPreparer(PreparationListener(pytest.fail)).prepare(
-            RunRequest.from_settings({**settings, "sources": {"data": archive, **sources}}, RUN_FILE)
+            RunRequest.from_settings({**settings, "sources": {"data": archive, **sources}})
         )
 
 
@@ -73,7 +76,7 @@ def test_photos_without_labels_need_a_model_and_a_labeller(tmp_path: Path) -> No
 
 def test_too_many_users_are_refused_before_a_model_is_built(tmp_path: Path) -> None:
     (tmp_path / "heart.csv").write_bytes(heart())
-    request = RunRequest.from_settings({"users": 500, "sources": {"data": tmp_path / "heart.csv"}}, RUN_FILE)
+    request = RunRequest.from_settings({"users": 500, "sources": {"data": tmp_path / "heart.csv"}})
     with pytest.raises(fedbus.FedbusError, match="500 users"):
         RunPreparer(data_folder=tmp_path / "data").prepare(request)
     assert not (tmp_path / "data" / "model").exists()
@@ -86,3 +89,18 @@ def test_an_experiment_on_a_raw_table_finds_its_earlier_runs(tmp_path: Path) -> 
     for _ in range(2):
         fedbus.compare("fedavg", "fedadam", data=tmp_path / "heart.csv", rounds=1, seeds=2, out=tmp_path, workers=1)
     assert len(list(tmp_path.rglob("*.jsonl.gz"))) == 4
+
+
+def test_a_run_file_may_count_the_updates_of_its_quorum() -> None:
+    request = RunRequest.from_settings({"users": 4, "quorum": {"fraction": 3}})
+    assert RunPreparer().prepare(request).config.quorum.fraction == 0.75
+
+
+def test_a_run_stores_those_defaults_of_its_strategy_that_an_event_can_hold() -> None:
+    class Unusual(FedAvg):
+        rate: float = 0.5
+        limit: float = math.inf
+        layers: tuple[int, ...] = (1, 2)
+
+    request = RunRequest.from_settings({"strategy": register_strategy(Unusual)})
+    assert RunPreparer().prepare(request).config.strategy_settings == {"rate": 0.5}

@@ -24,7 +24,7 @@ from fedbus.tools.dashboard.settings_form import as_command, read_form
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.recommended import ENCODING, WHITENING, recommended_settings
-from fedbus.tools.starting.request import OPTIONS, RUN_FILE, RunRequest
+from fedbus.tools.starting.request import RunRequest
 from tests.support.builders import config
 
 CLASSES, FEATURES = 40, 32
@@ -200,7 +200,7 @@ def test_built_artifacts_get_these_settings_in_commands_run_files_and_the_form(t
     (tmp_path / MANIFEST_NAME).write_text(with_head(1000, 768).model_dump_json())
     draft = Draft({"sources": {"artifacts": tmp_path}, **chosen})
     upload = RunSources(artifacts=tmp_path)
-    runs = [RunPreparer().prepare(RunRequest(draft, conventions)) for conventions in (OPTIONS, RUN_FILE)]
+    runs = [RunPreparer().prepare(RunRequest(draft))]
     runs.append(read_form(chosen, upload).run)
     assert {(run.config.strategy, run.config.training.encoding) for run in runs} == {(strategy, f"{ENCODING}/768")}
     assert ("--strategy fedavg" in as_command("", chosen, upload)) == bool(chosen)

@@ -15,7 +15,6 @@ from typer.testing import CliRunner
 
 from fedbus import load_recording, simulate
 from fedbus.agents.core.rounds.settings import SettingsConflictError
-from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, Steps
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS as ARTIFACTS
@@ -29,7 +28,6 @@ from fedbus.tools.cli.main import app, main
 from fedbus.tools.cli.shared.options import given_settings
 from fedbus.tools.dashboard.settings_form import read_form
 from fedbus.tools.run_control.run_toml import as_toml
-from fedbus.tools.starting.recommended import recommended_for_demo
 from fedbus.tools.system.client_mix import MAX_CLIENTS, ClientMix, ClientMixError, parse_clients
 from tests.support.builders import run_started
 from tests.support.run_options import config_of_options, run_in_file
@@ -281,12 +279,6 @@ def test_a_settings_file_with_an_older_model_keeps_it(tmp_path: Path) -> None:
     path = tmp_path / "run.toml"
     path.write_text(as_toml(run_started(config)))
     assert run_in_file(path).config == config
-
-
-def test_only_the_demo_of_the_bundled_model_stays_near_its_start(tmp_path: Path) -> None:
-    (strategy,) = recommended_for_demo(Draft(), DEFAULT_USERS_DATA, ARTIFACTS)
-    assert strategy.value == "anchored"
-    assert not recommended_for_demo(Draft(), DEFAULT_USERS_DATA, shutil.copytree(ARTIFACTS, tmp_path / "own"))
 
 
 def test_commands_python_and_the_form_have_the_same_defaults(fedbus: Fedbus, tmp_path: Path) -> None:
