@@ -88,12 +88,16 @@ def reader(folder: Path) -> Any:
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("name", [pytest.param(name, marks=[pytest.mark.full] * (name in FULL_SIZE)) for name in RUN])
 def test_a_page_works_as_printed(name: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
-    page = (ROOT / name).read_text().removesuffix(EXAMPLE)
+    follow_page(name, (ROOT / name).read_text().removesuffix(EXAMPLE), tmp_path, request)
+
+
+def follow_page(name: str, page: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    """Run the blocks of a page, after what its text tells the reader to have."""
     given(name, tmp_path)
     request.getfixturevalue("programs_with_torch" if NEEDS_TORCH.search(page) else "programs_with_fedbus")
     with reader(tmp_path) as page_reader:
         needed = next((command for command in NEEDED if f"`{command}`" in page), "")
-        if needed and not any(STARTS.search(block.text) for block in BLOCKS[name] if not block.not_run):
+        if needed and not any(STARTS.search(block.text) for block in reading.blocks(page) if not block.not_run):
             page_reader.command(needed)
         if FINISHED in " ".join(page.split()):
             page_reader.command("fedbus run start --start-round --name shop --users 5 --rounds 2")

@@ -1,0 +1,47 @@
+"""The Python programs of the release's README and guides run with today's code, among the commands of their pages."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.commands.conftest import ROOT, Shell
+from tests.commands.test_own_agents import follow
+from tests.commands.test_pages import ELSEWHERE, follow_page, reading
+from tests.stored.released_manual import released_files
+
+AGENTS = "docs/use/agents.md"
+
+
+def programs_of(page: str) -> set[str]:
+    return {block.text for block in reading.blocks(page) if block.language == "python" and not block.not_run}
+
+
+PAGES = {name: page for name, page in released_files().items() if name.endswith(".md") and programs_of(page)}
+
+
+@pytest.mark.docs
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("name", sorted(PAGES.keys() - ELSEWHERE))
+@pytest.mark.in_ci("README.md")
+def test_a_page_works_as_printed(name: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    follow_page(name, PAGES[name], tmp_path, request)
+
+
+@pytest.mark.docs
+@pytest.mark.timeout(400)
+@pytest.mark.full
+@pytest.mark.usefixtures("programs_with_fedbus")
+async def test_the_own_agents_of_the_guide_work(shell: Shell) -> None:
+    replacing = PAGES[AGENTS].partition("## Replace a built-in agent")[2].partition("## With any NATS client")[0]
+    _, said = await follow(shell, replacing)
+    assert "2 passed" in said["test_agents.py"]
+    assert "identical to the recorded one" in said["replay"]
+
+
+@pytest.mark.parametrize("name", sorted(PAGES.keys() & ELSEWHERE))
+def test_the_tests_of_todays_pages_run_the_other_programs(name: str) -> None:
+    """If you change such a program on today's page, add a test here that runs the released one."""
+    changed = programs_of(PAGES[name]) - programs_of((ROOT / name).read_text())
+    assert [program.splitlines()[0] for program in changed] == (["# label.py"] if name == AGENTS else [])
