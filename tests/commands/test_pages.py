@@ -92,7 +92,7 @@ def test_a_page_works_as_printed(name: str, tmp_path: Path, request: pytest.Fixt
 
 
 def follow_page(name: str, page: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
-    """Run the blocks of a page, after what its text tells the reader to have."""
+    """Prepare the files and the run that a page needs, and run its blocks."""
     given(name, tmp_path)
     request.getfixturevalue("programs_with_torch" if NEEDS_TORCH.search(page) else "programs_with_fedbus")
     with reader(tmp_path) as page_reader:

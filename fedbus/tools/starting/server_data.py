@@ -191,8 +191,8 @@ class ServerData:
             chosen = partition_for(
                 dataset, users=users, examples=examples, partition=scheme, has_labeller=_has_labeller(draft)
             )
-        # In these schemes, each person in the data is a user. The requested number of users may include the persons
-        # who were held out, and who therefore cannot train.
+        # In these schemes, each person in the data is a user. The requested number of users may include held-out
+        # persons, who cannot train.
         if chosen.partition in (BY_USER, "by-folder"):
             chosen = self._without_held_out_users(chosen, data)
         if self._is_converted(data):
