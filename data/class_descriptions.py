@@ -24,8 +24,6 @@ MAX_DESCRIPTION = 500
 _SEPARATORS = ",;\t|"
 _NAME_COLUMNS = ("name", "class", "label")
 _DESCRIPTION_COLUMN = "description"
-_CODE_FENCE = re.compile(r"^```\w*", re.MULTILINE)
-"""Surrounds a table that was copied from Markdown."""
 _HINT = 'write a CSV file with the header name,description, or JSON such as {"billing": "invoices", "other": ""}'
 
 
@@ -70,7 +68,7 @@ def _classes_in_table(text: str, source: str) -> DescribedClasses | None:
     if text.lstrip().startswith("["):
         # This is a JSON list of names.
         return None
-    lines = _CODE_FENCE.sub("", text).splitlines(keepends=True)
+    lines = text.splitlines(keepends=True)
     for number, line in enumerate(lines, 1):
         if _DESCRIPTION_COLUMN not in line.casefold():
             continue

@@ -18,7 +18,8 @@ from fedbus.data.errors import ClassNamesError
 
 MAX_LINES = 20 * MAX_CLASSES
 """Most lines with any text. A description can take several."""
-_FILLED_LINE = re.compile(r"^[^\S\n]*+\S.*", re.MULTILINE)
+_FILLED_LINE = re.compile(r"^(?!```)[^\S\n]*+\S.*", re.MULTILINE)
+"""A line with text, except for the fence around a list that was copied from Markdown."""
 _HINT = "write one class name per line, or a JSON list, or a JSON object from index to name"
 
 

@@ -21,8 +21,7 @@ from fedbus.agents.core.schemas.run_config import DEFAULT_LABEL_MODEL
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings, is_openai
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.data.encodings import read_utf_8
-from fedbus.data.toml_text import parse_toml
+from fedbus.data.toml_text import decode_toml, parse_toml
 
 _DATED = re.compile(r"-\d{4}-\d{2}-\d{2}$")
 _MILLION = 1_000_000
@@ -163,7 +162,7 @@ def read_models(path: Path | None = None) -> ModelTable:
     if path is None:
         return shipped
     try:
-        added = _table(read_utf_8(path))
+        added = _table(decode_toml(path.read_bytes()))
     except ValidationError as error:
         raise _unusable(path, describe_error(error)) from None
     except (OSError, ValueError) as error:

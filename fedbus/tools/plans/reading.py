@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from fedbus.data.encodings import decode_utf_8
 from fedbus.data.sites.summary import Summary
-from fedbus.data.toml_text import parse_toml
+from fedbus.data.toml_text import decode_toml, parse_toml
 from fedbus.data.wording import Note, listed
 from fedbus.statistics.studies.doubts import ColumnDoubt, names_in_words
 from fedbus.statistics.studies.limits import MAX_ANALYSES, MAX_CRITERIA
@@ -39,7 +37,6 @@ _ANALYSES: dict[str, tuple[type[AnalysisSection], Callable[[EntryReader, Any], I
     "curves": (CurvesSection, EntryReader.curves),
     "validations": (ValidationSection, EntryReader.validation),
 }
-_BLANKS_AROUND_KEY = re.compile(r"^[\w \t\xa0.=-]+", re.MULTILINE)
 _TOML_HINT = (
     """put texts, and keys with signs or accents, into straight quotes, as in where = 'arm == "B"'; """
     "give each variable only one line, with all its keys"
@@ -102,8 +99,7 @@ def _read_file(path: Path) -> tuple[str, dict[str, Any]]:
             content = stream.read(MAX_PLAN_BYTES + 1)
         if len(content) > MAX_PLAN_BYTES:
             raise PlanError(f"{path} has more than {MAX_PLAN_BYTES >> 10} KiB", hint="divide it into several plans")
-        # Text from a web page or an e-mail can have no-break spaces around its keys, where TOML forbids them.
-        source = _BLANKS_AROUND_KEY.sub(lambda blanks: blanks[0].replace("\xa0", " "), decode_utf_8(content))
+        source = decode_toml(content)
         return source, parse_toml(source)
     except OSError as error:
         raise PlanError(f"{path} cannot be read: {error.strerror or error}") from None

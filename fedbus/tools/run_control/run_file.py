@@ -10,8 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.setting_tables import Settings
-from fedbus.data.encodings import read_utf_8
-from fedbus.data.toml_text import parse_toml
+from fedbus.data.toml_text import decode_toml, parse_toml
 from fedbus.tools.run_control.parsing import RunFileError, parse_draft
 from fedbus.tools.run_control.resolving import PreparedRun, resolve, resolve_and_check
 
@@ -23,7 +22,7 @@ def read_toml(path: Path) -> dict[str, Any]:
         RunFileError: the file cannot be read, or is not valid.
     """
     try:
-        return parse_toml(read_utf_8(path))
+        return parse_toml(decode_toml(path.read_bytes()))
     except OSError as error:
         raise RunFileError(f"{path} cannot be read: {error.strerror or error}") from None
     except ValueError as error:

@@ -17,6 +17,7 @@ from fedbus.tools.run_control.run_file import read_toml
     ("read", "text", "expected"),
     [
         (read_class_names, "Käse\nBrot\n", ("Käse", "Brot")),
+        (read_class_names, "```text\nKäse\nBrot\n```\n", ("Käse", "Brot")),
         (read_raw_labels, '{\n"a.png": "Käse"}\n', {"a.png": "Käse"}),
     ],
 )
@@ -26,7 +27,7 @@ def test_a_file_has_the_same_content_in_each_encoding(read, text, expected, enco
 
 
 def test_a_run_file_must_be_utf_8(tmp_path):
-    file, text = tmp_path / "run.toml", 'users = 3\nname = "Käse"\n'
+    file, text = tmp_path / "run.toml", 'users = 3\nname\xa0= "Käse"\n'
     file.write_text(text, encoding="utf-8-sig", newline="\r\n")
     assert read_toml(file) == {"users": 3, "name": "Käse"}
     for encoding, line in (("utf-16", 1), ("cp1252", 2)):
