@@ -12,21 +12,21 @@ import sqlite3
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any
 
+from fedbus.agents.labeller.cache_migration import (
+    UNNUMBERED_TABLES,
+    create_unnumbered_tables,
+    take_in_unnumbered,
+    unnumbered_among,
+)
 from fedbus.agents.labeller.cache_records import rows_of_images
+from fedbus.agents.labeller.cache_tables import LABEL_COLUMNS, TABLES, Row
 from fedbus.agents.runtime.cache_databases import DATABASE_ERRORS, clear_database
 from fedbus.bus.process.files import kept_aside, write_private
 from fedbus.bus.process.folder_locks import moving_into
 from fedbus.bus.process.private import private_file
 from fedbus.data.wording import number_of
 
-type Row = tuple[Any, ...]
-
-_TABLES = {"answers": "", "refusals": "", "heirs": "", "copied": "", "probabilities": "WHERE json_valid(probabilities)"}
-"""Each table with the condition for its usable rows."""
-_ANSWER_COLUMNS = 7
-_KEY_COLUMNS = 3
 log = logging.getLogger(__name__)
 
 
@@ -35,16 +35,13 @@ def recover(path: Path, connect: Callable[[], sqlite3.Connection], *, wait_s: fl
     with moving_into(path.parent):
         kept = f"; the damaged file is kept as {_copied(path)}" if path.stat().st_size else ""
         rows = _readable_rows(path)
-        count = number_of(len(rows.get("answers", ())), "labels")
-        news = f"the label cache {path} was damaged, and {count} could be recovered{kept}"
-        write_private(_note_of(path), news)
+        # If this process is killed, the note is already there.
+        write_private(_note_of(path), f"the label cache {path} was damaged{kept}")
         clear_database(path, wait_s=wait_s)
         with closing(connect()) as database, database:
-            for table, found in rows.items():
-                places = ", ".join("?" * len(found[0]))
-                # Damage to the schema can have changed the columns.
-                with suppress(sqlite3.ProgrammingError, sqlite3.OperationalError):
-                    database.executemany(f"INSERT OR IGNORE INTO {table} VALUES ({places})", found)
+            count = number_of(_restore(database, rows), "labels")
+        news = f"the label cache {path} was damaged, and {count} could be recovered{kept}"
+        write_private(_note_of(path), news)
     log.warning("%s", news)
 
 
@@ -70,18 +67,31 @@ def _copied(path: Path) -> Path:
     return copy
 
 
+def _restore(database: sqlite3.Connection, rows: dict[str, list[Row]]) -> int:
+    """Insert the usable rows, and return the number of raw labels."""
+    if rows.keys() & UNNUMBERED_TABLES:
+        create_unnumbered_tables(database)
+    for table, found in rows.items():
+        places = ", ".join("?" * len(found[0]))
+        # Damage to the schema can have changed the columns.
+        with suppress(sqlite3.ProgrammingError, sqlite3.OperationalError):
+            database.executemany(f"INSERT OR IGNORE INTO {table} VALUES ({places})", found)
+    take_in_unnumbered(database)
+    database.execute("DELETE FROM labels WHERE probabilities IS NOT NULL AND NOT json_valid(probabilities)")
+    count: int = database.execute("SELECT count(*) FROM labels").fetchone()[0]
+    return count
+
+
 def _readable_rows(path: Path) -> dict[str, list[Row]]:
     """Return the rows of each table that has any."""
     # Closing a connection can delete the write-ahead log.
     contents = [file.read_bytes() if file.exists() else b"" for file in (path, Path(f"{path}-wal"))]
     rows: dict[str, list[Row]] = {}
     with closing(sqlite3.connect(path)) as database:
-        for table, condition in _TABLES.items():
+        for table in (*TABLES, *UNNUMBERED_TABLES):
             with suppress(*DATABASE_ERRORS):
-                rows[table] = database.execute(f"SELECT * FROM {table} {condition}").fetchall()
-    found: list[Row] = list(dict.fromkeys(rows_of_images(*contents)))
-    answers = [row for row in found if len(row) == _ANSWER_COLUMNS]
+                rows[table] = database.execute(f"SELECT * FROM {table}").fetchall()
     # The file may still have a refusal that an answer has replaced. The first row with a key counts.
-    rows.setdefault("answers", sorted(answers, key=lambda row: "refused" in row))
-    rows.setdefault("refusals", [row for row in found if len(row) == _KEY_COLUMNS])
+    found: list[Row] = sorted(dict.fromkeys(rows_of_images(*contents)), key=lambda row: "refused" in row)
+    rows = {"labels": [row for row in found if len(row) == LABEL_COLUMNS], **unnumbered_among(found), **rows}
     return {table: readable for table, readable in rows.items() if readable}

@@ -81,8 +81,7 @@ class ImageClassifier:
     def _digest(self) -> str:
         settings = [self._model.preprocessing, self._outputs, self._names, self._min_probability]
         if not self._is_one_to_one:
-            # Earlier versions took the softmax over the shared classes only. Their cached raw labels are still right if
-            # each output of the model has its own class. Otherwise this entry changes the digest, which discards them.
+            # Only then do the positions not follow from the names.
             settings.append(self._positions)
         digest = hashlib.sha256(json.dumps(settings).encode())
         for tensor in self._model.weights():

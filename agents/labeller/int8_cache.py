@@ -20,10 +20,10 @@ def int8_graph(name: str, convert: Callable[[], onnx.ModelProto]) -> bytes:
     with suppress(FileNotFoundError):
         if has_digest(cached, digest.read_text(errors="replace")):
             return cached.read_bytes()
-    earlier = cached.read_bytes() if cached.exists() else None
+    found = cached.read_bytes() if cached.exists() else None
     graph: bytes = convert().SerializeToString()
-    # An equal file only lacked its digest, as those of earlier versions do.
-    if earlier not in (None, graph):
+    # An equal file only lacked its digest, which another process may be about to write.
+    if found not in (None, graph):
         report_damage(cached)
     cached.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(cached, graph)

@@ -185,8 +185,7 @@ class ModelLabeller:
         digests = [image_digest(image) for image in images]
         # Indices, because the images of a test set may not fit into memory together.
         index_of = {digest: index for index, digest in enumerate(digests)}
-        # Released versions have cached no probabilities.
-        raw_labels = {digest: cached for digest, cached in self._cache.find(index_of).items() if cached.probabilities}
+        raw_labels = self._cache.find(index_of)
         if raw_labels:
             self._on_labelled(len(raw_labels))
         new = [digest for digest in index_of if digest not in raw_labels]

@@ -6,6 +6,8 @@ import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path
 
+from fedbus.bus.formats import StoredFormat
+from fedbus.bus.process.database_format import read_database_format
 from fedbus.bus.process.files import new_file, temporary_beside
 
 DATABASE_ERRORS = (sqlite3.Error, UnicodeDecodeError)
@@ -48,6 +50,12 @@ def is_damage(error: Exception) -> bool:
     if code is None:
         return isinstance(error, sqlite3.OperationalError | UnicodeDecodeError)
     return code & _PRIMARY_CODE in _DAMAGE
+
+
+def refuse_later_database(path: Path, stored: StoredFormat) -> None:
+    """Raise LaterFormatError if a file only seems damaged, because a later version has just migrated it."""
+    with suppress(*DATABASE_ERRORS), closing(sqlite3.connect(path)) as database:
+        read_database_format(database, path, stored)
 
 
 def clear_database(path: Path, *, wait_s: float) -> None:

@@ -21,9 +21,12 @@ from fedbus.agents.runtime.cache_databases import (
     clear_database,
     create_database,
     is_damage,
+    refuse_later_database,
     was_emptied,
 )
 from fedbus.agents.runtime.machine import cache_folder
+from fedbus.bus.formats import LaterFormatError, StoredFormat
+from fedbus.bus.process.database_format import migrate_database, read_database_format
 
 MAX_BYTES = 4 << 30
 """Largest size of all results. For 14,000 images and a ViT-base, they take 43 MB if only the head is trained, and 8 GB
@@ -34,7 +37,8 @@ _CHECKS = 20
 """A process checks the size each time it has stored ``1 / _CHECKS`` of the limit, because a check scans the table."""
 _WAIT_S = 20.0
 """Seconds to wait for another process that writes to the file."""
-_SCHEMA = "CREATE TABLE IF NOT EXISTS features (number INTEGER PRIMARY KEY, key BLOB UNIQUE, value BLOB)"
+_FORMAT = StoredFormat("the cache of features", 1)
+_TABLE = "CREATE TABLE features (number INTEGER PRIMARY KEY, key BLOB UNIQUE, value BLOB, checksum INTEGER NOT NULL)"
 _INSERT = "INSERT OR IGNORE INTO features (key, value, checksum) VALUES (?, ?, ?)"
 log = logging.getLogger(__name__)
 
@@ -63,8 +67,7 @@ class SharedFeatures:
             if found is None:
                 return None
             value, checksum = found
-            # Released versions share the file, and store no checksum.
-            if isinstance(value, bytes) and checksum in (None, zlib.crc32(value)):
+            if isinstance(value, bytes) and checksum == zlib.crc32(value):
                 return value
             self._report()
             self._database.execute("DELETE FROM features WHERE key = ?", (key,))
@@ -96,15 +99,16 @@ class SharedFeatures:
         try:
             create_database(self._path)
             if is_damaged:
+                refuse_later_database(self._path, _FORMAT)
                 self._report()
                 clear_database(self._path, wait_s=_WAIT_S)
-            database = _opened(str(self._path))
-        except (OSError, *DATABASE_ERRORS) as error:
+            database = _opened(self._path)
+        except (OSError, LaterFormatError, *DATABASE_ERRORS) as error:
             if is_damage(error) and not is_damaged:
                 return self._open(is_damaged=True)
             message = "results of the frozen backbone are kept in memory only, because %s cannot be used: %s"
             log.warning(message, self._path, error)
-            database = _opened(":memory:")
+            database = _opened(Path(":memory:"))
         return self._connections.enter_context(closing(database))
 
     def _report(self) -> None:
@@ -128,25 +132,22 @@ def shared_features() -> SharedFeatures:
     return SharedFeatures(cache_folder() / "features.sqlite")
 
 
-def _opened(path: str) -> sqlite3.Connection:
+def _opened(path: Path) -> sqlite3.Connection:
     # Without transactions, other processes rarely wait.
     database = sqlite3.connect(path, timeout=_WAIT_S, check_same_thread=False, isolation_level=None)
     try:
+        read_database_format(database, path, _FORMAT)
         database.execute("PRAGMA journal_mode=WAL")
         # After a power failure, results may be missing. They are then computed again.
         database.execute("PRAGMA synchronous=OFF")
-        database.execute(_SCHEMA)
-        if not _has_checksums(database):
-            with database:
-                database.execute("BEGIN IMMEDIATE")
-                # Another process may have been faster.
-                if not _has_checksums(database):
-                    database.execute("ALTER TABLE features ADD COLUMN checksum INTEGER")
+        migrate_database(database, path, _FORMAT, _start_anew)
     except BaseException:
         database.close()
         raise
     return database
 
 
-def _has_checksums(database: sqlite3.Connection) -> bool:
-    return ("checksum",) in database.execute("SELECT name FROM pragma_table_info('features')").fetchall()
+def _start_anew(database: sqlite3.Connection) -> None:
+    """Drop the results of earlier formats, because they can be computed again."""
+    database.execute("DROP TABLE IF EXISTS features")
+    database.execute(_TABLE)

@@ -13,10 +13,13 @@ from typing import Literal, NamedTuple
 from pydantic import BaseModel
 
 from fedbus.agents.core.schemas.photo_labels import Answer
+from fedbus.bus.formats import StoredFormat
+from fedbus.bus.process.database_format import migrate_database
 from fedbus.bus.process.private import private_file
 from fedbus.tools.review.errors import LabelListError
-from fedbus.tools.review.tables import prepare_tables
+from fedbus.tools.review.migration import migrate_list
 
+_FORMAT = StoredFormat("the label list", 1)
 _WAIT_S = 20.0
 """Longest wait for another process that is changing the list."""
 GivenBy = Literal["labeller", "folder"]
@@ -223,10 +226,10 @@ class Store:
 
 @contextmanager
 def opened_store(path: Path) -> Iterator[Store]:
-    """Open a store, or create it. Raise LabelListError if that or a use within the block fails."""
+    """Open a store, or create it. Raise LaterFormatError, or LabelListError if that or a use in the block fails."""
     try:
         with closing(sqlite3.connect(private_file(path), timeout=_WAIT_S, isolation_level=None)) as database:
-            prepare_tables(database)
+            migrate_database(database, path, _FORMAT, migrate_list)
             yield Store(database)
     except (OSError, sqlite3.OperationalError) as error:
         hint = "check the folder's permissions and free space"

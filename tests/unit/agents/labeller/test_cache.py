@@ -38,7 +38,7 @@ def test_the_pages_of_a_file_or_its_log_give_exactly_the_stored_rows(tmp_path: P
         hashlib.sha256(bytes([number])).hexdigest(): RawLabel("é" * number or None, "", number**3 * 3, number % 3)
         for number in range(200)
     }
-    rows = {(image, "small", "first", *astuple(label)[:4]) for image, label in labels.items()}
+    rows = {(image, "small", "first", *astuple(label)[:4], None, None) for image, label in labels.items()}
     with open_cache(path, model="small", prompt="first", store=tmp_path / "store") as cache:
         cache.keep(labels | {"no digest": DOG, "f" * 64: RawLabel("longer than a page" * 300)})
         assert {*rows_of_images(b"", Path(f"{path}-wal").read_bytes())} == rows

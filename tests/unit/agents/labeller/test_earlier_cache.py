@@ -76,7 +76,7 @@ async def test_an_answer_deleted_from_the_cache_is_requested_again(
 ) -> None:
     await labelling.label(0, 1, model="gpt-4o")
     with contextlib.closing(sqlite3.connect(labelling.settings.cache)) as database, database:
-        database.execute("DELETE FROM answers WHERE text = 'beagle'")
+        database.execute("DELETE FROM labels WHERE text = 'beagle'")
     await labelling.label(0, 1, model="gpt-4o")
     assert server.asked == [1]
     assert earlier.exists()

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -196,9 +194,7 @@ def test_a_missing_package_or_model_is_reported_before_a_run(tmp_path: Path, mon
     assert "install" in raised.value.hint or "make setup-dev" in raised.value.hint
 
 
-async def test_probabilities_are_cached_and_added_to_the_labels_of_an_earlier_version(
-    model: Path, tmp_path: Path
-) -> None:
+async def test_probabilities_are_cached(model: Path, tmp_path: Path) -> None:
     images = load_dataset(dataset(tmp_path / "data")).images
     settings = LabellerSettings(cache=tmp_path / "cache.sqlite")
     spec = LabellingSpec.model_validate({"provider": f"model:{model}"})
@@ -210,7 +206,4 @@ async def test_probabilities_are_cached_and_added_to_the_labels_of_an_earlier_ve
     computed = await probabilities()
     # The class for everything else has the probabilities of the model's other classes.
     assert [sum(of_image.values()) for of_image in computed] == pytest.approx([1] * IMAGES, abs=1e-4)
-    assert await probabilities() == computed
-    with closing(sqlite3.connect(settings.cache)) as database:
-        database.execute("DROP TABLE probabilities")
     assert await probabilities() == computed

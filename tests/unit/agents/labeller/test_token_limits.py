@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-import sqlite3
 from typing import Any
 
 import pytest
@@ -98,20 +96,3 @@ async def test_thoughts_that_end_in_an_error_count_against_the_cost_limit(
     with pytest.raises(CostLimitError):
         await labelling.label(0, model="gpt-4o")
     assert 0.1 < sum(request["max_tokens"] for request in server.requests) * 10e-6 <= 0.5
-
-
-@pytest.mark.parametrize("key", ["prompt", "'1-low-9ff5deb7764c2cc6'"], ids=["present key", "first key"])
-async def test_refusals_that_an_earlier_version_cached_are_asked_once_more(
-    labelling: Labelling, server: LabelServer, key: str
-) -> None:
-    await labelling.label(0, 1, 2, 3)
-    with contextlib.closing(sqlite3.connect(labelling.settings.cache)) as database, database:
-        database.execute("DROP TABLE IF EXISTS refusals")
-        database.execute("UPDATE answers SET text = NULL, failure = 'refused' WHERE text IN ('beagle', 'goldfish')")
-        database.execute(f"UPDATE answers SET prompt = {key}")
-    server.refused_pixels = {2}
-    for asked in ({1, 2}, set()):
-        server.asked.clear()
-        result = await labelling.label(0, 1, 2, 3)
-        assert (result.labels, result.dropped[0].reason) == ((0, 1, None, 3), "refused")
-        assert set(server.asked) == asked

@@ -72,12 +72,26 @@ def test_a_changed_byte_in_a_feature_is_noticed(tmp_path: Path) -> None:
     assert SharedFeatures(path).find(b"key") is None
 
 
-def test_features_without_checksums_stay_valid(tmp_path: Path) -> None:
+def test_unnumbered_features_are_dropped_and_a_running_version_adds_none_without_checksum(tmp_path: Path) -> None:
     path = tmp_path / "features.sqlite"
-    with closing(sqlite3.connect(path)) as database, database:
-        database.execute("CREATE TABLE features (number INTEGER PRIMARY KEY, key BLOB UNIQUE, value BLOB)")
-        database.execute("INSERT INTO features (key, value) VALUES (?, ?)", (b"key", b"result"))
-    assert SharedFeatures(path).find(b"key") == b"result"
+    insert = "INSERT OR IGNORE INTO features (key, value) VALUES (?, ?)"
+    with closing(sqlite3.connect(path, isolation_level=None)) as old:
+        old.execute("CREATE TABLE features (number INTEGER PRIMARY KEY, key BLOB UNIQUE, value BLOB)")
+        old.execute(insert, (b"before", b"result"))
+        SharedFeatures(path).keep(b"new", b"result")
+        old.execute(insert, (b"after", b"result"))
+        assert old.execute("SELECT key FROM features").fetchall() == [(b"new",)]
+
+
+def test_features_of_a_later_format_stay_untouched(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    path = tmp_path / "features.sqlite"
+    with closing(sqlite3.connect(path)) as database:
+        database.execute("PRAGMA user_version = 2")
+    before = path.read_bytes()
+    features = SharedFeatures(path)
+    features.keep(b"key", b"result")
+    assert (features.find(b"key"), path.read_bytes()) == (b"result", before)
+    assert "has format 2" in caplog.text
 
 
 @each_damage

@@ -121,8 +121,8 @@ async def test_a_list_without_sides_keeps_its_photos_in_the_training(shop: Path,
     first = Run(shop, out, seed=1)
     await first.review(0)
     old = LabelList.of_folder(NAME)
-    with closing(sqlite3.connect(old.store_path)) as database:
-        database.execute("DROP TABLE sides")
+    with closing(sqlite3.connect(old.store_path)) as database, database:
+        database.execute("DELETE FROM sides")
     # No command has taken in these confirmations yet.
     old.path.write_bytes(old.path.read_bytes().replace(b",labeller,", b",person,"))
     labels = {photo: CLASSES[number % len(CLASSES)] for number, photo in enumerate(first.trained)}

@@ -1,4 +1,4 @@
-"""Create the tables of a label list's SQLite file, and upgrade those of earlier versions."""
+"""Create the tables of a label list's SQLite file, or migrate those of an unnumbered one."""
 
 from __future__ import annotations
 
@@ -12,33 +12,29 @@ _ENTRIES = """
 CREATE TABLE IF NOT EXISTS entries (
     file TEXT NOT NULL, photo TEXT NOT NULL, label TEXT, given_by TEXT NOT NULL, guess TEXT, probability REAL
 )"""
-_TABLES = f"""
-{_ENTRIES};
-CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
-CREATE TABLE IF NOT EXISTS photos (id TEXT PRIMARY KEY, file TEXT NOT NULL);
-CREATE TABLE IF NOT EXISTS thumbnails (photo TEXT PRIMARY KEY, jpeg BLOB NOT NULL);
-CREATE TABLE IF NOT EXISTS answers (photo TEXT PRIMARY KEY, json TEXT NOT NULL);
-CREATE TABLE IF NOT EXISTS corrections (
-    number INTEGER PRIMARY KEY, photo TEXT NOT NULL, label TEXT, made_at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
-);
-CREATE TABLE IF NOT EXISTS edits (row_id TEXT PRIMARY KEY, label TEXT);
-CREATE TABLE IF NOT EXISTS sides (
-    seed TEXT NOT NULL, content TEXT NOT NULL, file TEXT NOT NULL, is_held_out INTEGER NOT NULL,
-    PRIMARY KEY (seed, content, file)
-);
-"""
+_TABLES = (
+    _ENTRIES,
+    "CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL)",
+    "CREATE TABLE IF NOT EXISTS photos (id TEXT PRIMARY KEY, file TEXT NOT NULL)",
+    "CREATE TABLE IF NOT EXISTS thumbnails (photo TEXT PRIMARY KEY, jpeg BLOB NOT NULL)",
+    "CREATE TABLE IF NOT EXISTS answers (photo TEXT PRIMARY KEY, json TEXT NOT NULL)",
+    """CREATE TABLE IF NOT EXISTS corrections (
+        number INTEGER PRIMARY KEY, photo TEXT NOT NULL, label TEXT, made_at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
+    )""",
+    "CREATE TABLE IF NOT EXISTS edits (row_id TEXT PRIMARY KEY, label TEXT)",
+    """CREATE TABLE IF NOT EXISTS sides (
+        seed TEXT NOT NULL, content TEXT NOT NULL, file TEXT NOT NULL, is_held_out INTEGER NOT NULL,
+        PRIMARY KEY (seed, content, file)
+    )""",
+)
 
 
-def prepare_tables(database: sqlite3.Connection) -> None:
-    """Give a database the current tables."""
-    database.executescript(_TABLES)
-    if not _lacks_answers(database):
-        return
-    database.execute("BEGIN IMMEDIATE")
-    with database:
-        # Another process may have been first.
-        if _lacks_answers(database):
-            _add_answers(database)
+def migrate_list(database: sqlite3.Connection) -> None:
+    """Give a database today's tables, within the caller's transaction."""
+    for table in _TABLES:
+        database.execute(table)
+    if _lacks_answers(database):
+        _add_answers(database)
 
 
 def _lacks_answers(database: sqlite3.Connection) -> bool:
