@@ -13,10 +13,7 @@ from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.data.class_names import as_given
 
 DESCRIPTIONS_KEY = "descriptions"
-"""Key of the descriptions by class name in `ArtifactManifest.base`.
-
-They are no field of their own, because clients of earlier versions refuse a manifest with unknown fields.
-"""
+"""Key of the descriptions by class name in `ArtifactManifest.base`."""
 
 
 def class_texts(manifest: ArtifactManifest) -> tuple[str, ...]:

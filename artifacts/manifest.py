@@ -1,7 +1,4 @@
-"""Define the manifest of an artifact folder, which tells clients and servers what its files are and how to train.
-
-Clients of earlier versions reject unknown fields. So newer facts are entries of the free-form field `base`.
-"""
+"""Define the manifest of an artifact folder. It describes the files and the training to clients and servers."""
 
 from __future__ import annotations
 
@@ -9,16 +6,19 @@ import math
 from pathlib import Path, PurePosixPath
 from typing import Annotated, Literal, Self
 
-from pydantic import BeforeValidator, Field, JsonValue, ValidationError, model_validator
+from pydantic import Field, JsonValue, ValidationError, model_validator
 
 from fedbus.artifacts.errors import ArtifactIntegrityError, ManifestError
+from fedbus.artifacts.manifest_migration import upgraded
 from fedbus.artifacts.model_specs import OMIT_NONE, ImageSpec, ManifestPart, ModelFacts
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.bus.formats import StoredFormat
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref, Sha256
 
 MANIFEST_NAME = "manifest.json"
+MANIFEST_FORMAT = StoredFormat("the manifest", 1)
 WEIGHTS_FILE = "weights.safetensors"
 """The frozen weights of the training step. The ONNX models refer to this file name in their own folder."""
 ORT_TRAINING = "ort-training"
@@ -32,7 +32,7 @@ STEP_VIT = "step-vit"
 VIT_PREFIX = "vit_prefix"
 """The role of that file."""
 STEP_ENCODER = "step-encoder"
-"""The same for DINOv2 and SigLIP. Pages of earlier versions would take their file for that of a plain ViT."""
+"""The engine `step-vit` for DINOv2 and SigLIP. Their layers differ from those of a plain ViT."""
 ENCODER_PREFIX = "encoder_prefix"
 """The role of that file."""
 ENCODER_KEY = "encoder"
@@ -127,13 +127,6 @@ class ArtifactFile(ManifestPart):
         return Ref(name=f"sha256-{self.sha256}", size=self.size, sha256=self.sha256, media_type=self.media_type)
 
 
-def _without_null(files: object) -> object:
-    """Remove entries that are null. Older manifests list absent files as null."""
-    if not isinstance(files, dict):
-        return files
-    return {role: file for role, file in files.items() if file is not None}
-
-
 class BackboneSpec(ManifestPart):
     """The frozen backbone for the engine `ort-training`: the layers before the first trained one.
 
@@ -225,7 +218,7 @@ class ArtifactManifest(ManifestPart):
 
     `kind` is the model's task type. `mode` selects the trained parameters. `base` describes where the model is from.
     `files` describes each file by its role, such as `trainable`. `engines` lists the roles of the files that each
-    engine opens. Engines without complete files are left out; see `offered`.
+    engine opens. Engines without complete files are left out.
 
     The engine `ort-training` opens a training model, eval model, checkpoint and optimizer model. For a model with a
     frozen backbone, it opens `prefix_model` (the backbone, for inference) and three `suffix_` files instead of the
@@ -244,7 +237,7 @@ class ArtifactManifest(ManifestPart):
     optimizer: OptimizerFacts
     trainable: tuple[TrainableTensor, ...]
     trainable_count: Annotated[int, Field(gt=0)]
-    files: Annotated[dict[_Identifier, ArtifactFile], BeforeValidator(_without_null)]
+    files: dict[_Identifier, ArtifactFile]
     engines: dict[_Identifier, tuple[_Identifier, ...]] = Field(default={})
     prefix: BackboneSpec | None = None
     step: Annotated[StepSpec | None, OMIT_NONE] = None
@@ -295,20 +288,14 @@ class ArtifactManifest(ManifestPart):
         """
         return self.has_new_head or ("own" in self.base and isinstance(self.model, ImageSpec))
 
-    @property
-    def offered(self) -> dict[str, tuple[str, ...]]:
-        """The engines whose files are complete, with the file roles that each opens.
-
-        Older manifests have no `engines`. They offer ort-training if its files are present.
-        """
-        if self.engines:
-            return self.engines
-        roles = training_roles(split=self.prefix is not None)
-        return {ORT_TRAINING: roles} if self.files.keys() >= set(roles) else {}
-
     def files_of(self, engine: str) -> dict[str, ArtifactFile]:
-        """Return the files that an engine opens, by role. The engine must be one of those `offered`."""
-        return {role: self.files[role] for role in self.offered[engine]}
+        """Return the files that an engine opens, by role. The engine must be one of the `engines`."""
+        return {role: self.files[role] for role in self.engines[engine]}
+
+    @model_validator(mode="before")
+    @classmethod
+    def _in_todays_form(cls, fields: object) -> object:
+        return upgraded(fields)
 
     @model_validator(mode="after")
     def _roles_have_files(self) -> Self:
@@ -345,7 +332,7 @@ def load_manifest(directory: Path, *, verify: bool = True) -> ArtifactManifest:
     """Return the manifest of an artifact folder. With `verify`, first check the size and SHA-256 of each file.
 
     Raises ManifestError when the manifest is missing or malformed, and ArtifactIntegrityError when a file is missing or
-    does not match its manifest entry.
+    does not match its manifest entry. Raises LaterFormatError for the artifacts of a later version.
     """
     path = directory / MANIFEST_NAME
     try:
@@ -356,6 +343,7 @@ def load_manifest(directory: Path, *, verify: bool = True) -> ArtifactManifest:
             hint="build one with `fedbus artifacts build`",
         ) from error
     except ValidationError as error:
+        MANIFEST_FORMAT.refuse_later_json(path.read_bytes(), path)
         raise ManifestError(f"{path} is not an artifact manifest: {describe_error(error)}") from error
     if verify:
         for file in manifest.files.values():

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
 from dataclasses import dataclass
 
 from fedbus.bus.errors import FedbusError
@@ -38,3 +40,10 @@ class StoredFormat:
                 f"{self.name} {source} has format {found}, and this version of fedbus reads up to {self.number}",
                 hint="upgrade fedbus; nothing was changed",
             )
+
+    def refuse_later_json(self, content: str | bytes, source: object) -> None:
+        """Raise LaterFormatError if a JSON object has a later ``version``. Call it before calling a file malformed."""
+        with suppress(ValueError, RecursionError):
+            match json.loads(content):
+                case {"version": int(found)}:
+                    self.refuse_later(found, source)

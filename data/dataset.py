@@ -22,6 +22,7 @@ from numpy.typing import NDArray
 from pydantic import ConfigDict, Field, ValidationError, model_validator
 from safetensors.numpy import save
 
+from fedbus.bus.formats import StoredFormat
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.large_files import IN_MEMORY_BYTES, mapped_path
 from fedbus.bus.process.outputs import Output, together, write_unlisted
@@ -35,6 +36,7 @@ from fedbus.data.tables.schema import ContinuousLabel, Scaling, TableSchema, sch
 from fedbus.data.user_dataset import FORMS, TENSOR_ERRORS, encode_blocks, form_name, tensor_views
 
 MANIFEST_NAME = "manifest.json"
+_FORMAT = StoredFormat("the manifest", 1)
 USERS = "users"
 HELD_OUT = "held_out"
 """Folders of two datasets that are prepared together: one to train on, one to evaluate on."""
@@ -361,7 +363,7 @@ def has_intact_parts(directory: Path, manifest: DatasetManifest) -> bool:
 
 
 def read_manifest(path: Path) -> DatasetManifest:
-    """Read a manifest, or raise DatasetError if it is missing or malformed."""
+    """Read a manifest. Raise DatasetError if it is missing or malformed, and LaterFormatError if it is too new."""
     try:
         with _without_gc():
             return DatasetManifest.model_validate_json(path.read_bytes())
@@ -379,6 +381,7 @@ def read_manifest(path: Path) -> DatasetManifest:
             hint = f"name the folder with the users' examples: {users}"
         raise DatasetError(f"{path if path.parent.exists() else path.parent} does not exist", hint=hint) from error
     except ValidationError as error:
+        _FORMAT.refuse_later_json(path.read_bytes(), path)
         raise DatasetError(f"{path} is not a dataset manifest: {describe_error(error)}") from error
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from difflib import get_close_matches
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -14,6 +15,7 @@ from pydantic_core import from_json
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.tables.schema import (
+    SCHEMA_FORMAT,
     CategoryColumn,
     ClassLabel,
     ContinuousLabel,
@@ -30,18 +32,24 @@ _LABELS: Entries = {"classes": ClassLabel, "quantity": ContinuousLabel}
 _LISTS_OF_NAMES = ("categories", "classes")
 
 
-def parse_schema(text: str) -> SchemaFile | ExampleSchema:
-    """Return the schema of a table, or of images or texts. Raise ValueError if it has a mistake."""
-    fields = _fields_in(text)
-    return ExampleSchema.model_validate_json(text) if "kind" in fields else _table_schema(fields)
+def parse_schema(text: str, path: Path) -> SchemaFile | ExampleSchema:
+    """Return the schema of a table, or of images or texts. Raise as `parse_table_schema`."""
+    fields = _fields_in(text, path)
+    if "kind" not in fields:
+        return _table_schema(fields)
+    # Only the file has a number. Runs store the schema without one.
+    if fields.get("version") == SCHEMA_FORMAT.number:
+        del fields["version"]
+    return ExampleSchema.model_validate_json(json.dumps(fields))
 
 
-def parse_table_schema(text: str) -> SchemaFile:
-    """Return the schema of a table. Raise ValueError if it has a mistake."""
-    return _table_schema(_fields_in(text))
+def parse_table_schema(text: str, path: Path) -> SchemaFile:
+    """Return the schema of a table. Raise ValueError if it has a mistake, and LaterFormatError if it is too new."""
+    return _table_schema(_fields_in(text, path))
 
 
-def _fields_in(text: str) -> dict[str, Any]:
+def _fields_in(text: str, path: Path) -> dict[str, Any]:
+    SCHEMA_FORMAT.refuse_later_json(text, path)
     try:
         # This parser words its errors better than Python's, and limits the depth.
         from_json(text)

@@ -229,7 +229,7 @@ class EngineTrainer(_BaseTrainer):
         """Return the manifest and an engine for the round's model. Reuse the open engine if it has the same model."""
         if self._opened is None or self._opened.digest != spec.artifacts.sha256:
             manifest = _parse_object(ArtifactManifest, await self._objects.get(spec.artifacts))
-            choice = choose(self._wanted, manifest.offered)
+            choice = choose(self._wanted, manifest.engines)
             log.info("engine %s, %s: %s", choice.name, choice.maker.label, choice.reason)
             paths = {role: await self._objects.path(file.ref) for role, file in choice.files(manifest).items()}
             engine = await asyncio.to_thread(open_remembering, manifest, paths, choice=choice, threads=self._threads)

@@ -267,7 +267,7 @@ class Evaluator:
             raise EvaluationError(f"the run's manifest or dataset is malformed: {describe_error(error)}") from None
         try:
             task_type = open_task_type(started.config.kind, manifest.model)
-            choice = choose(offered=manifest.offered)
+            choice = choose(offered=manifest.engines)
         except (TaskTypeUnknownError, EngineUnavailableError) as error:
             raise EvaluationError(error.message, hint=error.hint) from None
         examples, labels = task_type.decode(await get_large(self._bus.objects, on_server(dataset.held_out)))

@@ -34,7 +34,7 @@ class ImageEncoder:
         self._size = (width, height)
         self._task_type = open_task_type(manifest.kind, manifest.model)
         files = artifact_paths(manifest, artifacts)
-        choice = choose(offered=manifest.offered)
+        choice = choose(offered=manifest.engines)
         self._engine = open_remembering(manifest, files, choice=choice, callers=available_cores())
 
     def features(self, images: Sequence[NDArray[np.uint8]]) -> NDArray[np.float32]:

@@ -12,21 +12,23 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.labels.errors import LabelsFileError
-from fedbus.agents.core.labels.label_file import LabelFile
+from fedbus.agents.core.labels.label_file import LABEL_FILE_FORMAT, LabelFile
 from fedbus.bus.process.outputs import Output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
 
 MAX_DIFFERENT = 50_000
 """Most different raw labels in a file. Each may have to be compared with every class."""
-LABEL_FILES = Output("label file", signature=r'\{\s*"matched":')
+LABEL_FILES = Output("label file", signature=r'\{\s*("version":\s*\d+,\s*)?"matched":')
 
 
 def read_label_file(path: Path) -> LabelFile:
-    """Return the content of a label file. Raise LabelsFileError if it is missing or malformed."""
+    """Return the content of a label file. Raise LabelsFileError if it is missing or malformed, or LaterFormatError."""
+    text = _read(path)
     try:
-        return LabelFile.model_validate_json(_read(path))
+        return LabelFile.model_validate_json(text)
     except ValidationError as error:
+        LABEL_FILE_FORMAT.refuse_later_json(text, path)
         raise LabelsFileError(
             f"{path} is not a file of matched labels: {describe_error(error)}",
             hint="create one with: fedbus data labels match ANSWERS.json --classes FILE -o OUT.json",

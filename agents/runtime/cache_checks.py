@@ -16,6 +16,7 @@ from pathlib import Path
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
+from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.temporary_folders import temporary_folder
@@ -111,6 +112,8 @@ def clear_damaged_artifacts(folder: Path) -> bool:
     """
     try:
         files = load_manifest(folder, verify=False).files.values()
+    except LaterFormatError:
+        return False
     except ManifestError, OSError:
         has_files = any(map(Path.is_file, folder.glob("*")))
         if has_files:

@@ -21,10 +21,11 @@ from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.building.folder import staging, write_manifest
 from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY
 from fedbus.artifacts.errors import ExportError, ManifestError
-from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME, POOLING_KEY, ArtifactManifest, load_manifest
+from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.progress import Stage, repeating
+from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.files import link_or_copy
 from fedbus.data.class_names import make_unique
@@ -38,15 +39,13 @@ WHOLE_PHOTOS: Final = "-whole"
 _ANY_CLASSES = ("first", "second")
 """The classes of a build of which only the frozen layers are needed."""
 _LOCK_POLL_S = 0.05
-_BUILD = 4
+_BUILD = 5
 """Version of the build, which is part of each folder's name. Increase it to make cached artifacts outdated."""
 _KEY_LENGTH = 12
 _BACKBONE_KEY = "backbone"
 """Key of `ArtifactManifest.base` with a digest that all builds of one image model share."""
 _OWN_CLASSES_KEY = "own_classes"
 """Key of `ArtifactManifest.base` with a digest of the classes for which the model keeps its pretrained head."""
-_CHANGED_TYPES = ("dinov2", "siglip")
-"""Types of models whose frozen layers were other ones in builds without `_BACKBONE_KEY`."""
 
 
 class Request(NamedTuple):
@@ -73,7 +72,7 @@ def cached_artifacts(request: Request, build: Callable[[Path], Built], stage: St
             with staging(folder) as staged:
                 write_manifest(staged, _finished(request, build(staged), staged))
 
-    return ensure_built(folder, write, stage, model=request.model, is_current=_is_current)
+    return ensure_built(folder, write, stage, model=request.model)
 
 
 def ensure_built(
@@ -193,7 +192,7 @@ def earlier_build(model: str) -> tuple[Path, ArtifactManifest] | None:
     for folder in _folders_of(model):
         if folder.name.endswith(WHOLE_PHOTOS):
             continue
-        with suppress(ManifestError, OSError):
+        with suppress(ManifestError, LaterFormatError, OSError):
             manifest = load_manifest(folder, verify=False)
             if manifest.base.get(_BACKBONE_KEY) == _digest(model) and intact_artifacts(folder):
                 return folder, manifest
@@ -215,20 +214,6 @@ def share_files(manifest: ArtifactManifest, source: Path, target: Path, roles: C
 def with_facts(manifest: ArtifactManifest, facts: Mapping[str, JsonValue]) -> ArtifactManifest:
     """Return the manifest with further entries in its field `base`."""
     return manifest.model_copy(update={"base": {**manifest.base, **facts}})
-
-
-def _is_current(manifest: ArtifactManifest) -> bool:
-    """Return whether this version can reuse the artifacts.
-
-    Earlier versions gave each text encoder a random head, and not one that starts from the class names. Their manifests
-    lack ``FROM_NAMES_KEY``, and such artifacts are built again. So are those of the `_CHANGED_TYPES`.
-    """
-    about = manifest.base
-    config = about.get("config")
-    if isinstance(config, dict) and config.get("model_type") in _CHANGED_TYPES:
-        return _BACKBONE_KEY in about
-    is_text_encoder = POOLING_KEY in about
-    return not is_text_encoder or FROM_NAMES_KEY in about
 
 
 def folder_of(request: Request) -> Path:

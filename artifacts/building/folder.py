@@ -10,6 +10,7 @@ from pathlib import Path
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import (
     ENCODER_PREFIX,
+    MANIFEST_FORMAT,
     MANIFEST_NAME,
     TOKENIZER,
     TRAINABLE,
@@ -97,6 +98,8 @@ def write_manifest(directory: Path, manifest: ArtifactManifest) -> None:
 def check_artifact_outputs(directory: Path) -> None:
     """Raise OutputTakenError for a foreign or an edited file now, and not only after a build of several minutes."""
     if directory.is_dir():
+        with suppress(OSError):
+            MANIFEST_FORMAT.refuse_later_json((directory / MANIFEST_NAME).read_bytes(), directory / MANIFEST_NAME)
         with moving_into(directory):
             ARTIFACTS.check(directory / MANIFEST_NAME, *_possible_files(directory))
 

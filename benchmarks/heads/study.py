@@ -76,7 +76,7 @@ class Study:
     def _features_of(self, dataset: Dataset) -> Floats:
         manifest = load_manifest(self.artifacts)
         files = artifact_paths(manifest, self.artifacts)
-        engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
+        engine = open_remembering(manifest, files, choice=choose(offered=manifest.engines))
         task_type = open_task_type(manifest.kind, manifest.model)
         return UserFeatures(task_type, engine, dataset.examples).at(slice(None)).astype(np.float64)
 

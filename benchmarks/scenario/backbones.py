@@ -66,7 +66,7 @@ def in_tab(page: Page, folder: Path, engine: str) -> Floats:
 
 def contenders_of(page: Page, folder: Path) -> dict[str, Compute]:
     """Return the ways to compute a model's features, by name. The first is exact."""
-    is_plain_vit = STEP_VIT in load_manifest(folder / "artifacts", verify=False).offered
+    is_plain_vit = STEP_VIT in load_manifest(folder / "artifacts", verify=False).engines
     return {
         "native, float32": natively(folder, "exact_prefix"),
         "native": natively(folder, "prefix"),

@@ -28,7 +28,7 @@ class Judge:
         self._input = read_model_input(artifacts)
         self._task_type = open_task_type(manifest.kind, manifest.model)
         files = artifact_paths(manifest, artifacts)
-        self._engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
+        self._engine = open_remembering(manifest, files, choice=choose(offered=manifest.engines))
 
     def photos_in(self, shard: bytes) -> NDArray[np.uint8]:
         """Return the prepared images in the stored examples of a user."""

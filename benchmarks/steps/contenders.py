@@ -107,7 +107,7 @@ class Torch:
 def native(work: Work, name: str) -> Trainer:
     """Open a native engine of fedbus. Raises FedbusError when it cannot train the case."""
     manifest = work.manifest
-    return open_engine(manifest, artifact_paths(manifest, work.folder), choice=choose(name, manifest.offered))
+    return open_engine(manifest, artifact_paths(manifest, work.folder), choice=choose(name, manifest.engines))
 
 
 class NativeContender:

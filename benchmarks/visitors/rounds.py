@@ -52,7 +52,7 @@ class Crowd(Driver):
         self._artifacts = artifacts
         manifest = load_manifest(artifacts, verify=False)
         self._kind = open_task_type(manifest.kind, manifest.model)
-        choice = choose(offered=manifest.offered)
+        choice = choose(offered=manifest.engines)
         self._engine = open_remembering(manifest, artifact_paths(manifest, artifacts), choice=choice)
         self._scorer = HeldOutScorer(self._engine, self._kind, *held_out, classes=manifest.model.classes)
         self._truth = held_out[1]

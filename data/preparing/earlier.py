@@ -49,7 +49,7 @@ def read_earlier(path: Path) -> EarlierDataset:
 def _read_schema_file(path: Path) -> EarlierDataset:
     """Read a schema, which takes precedence over the copy in the manifest beside it."""
     try:
-        schema = parse_table_schema(decode_utf_8(read_limited(path)))
+        schema = parse_table_schema(decode_utf_8(read_limited(path)), path)
     except ValueError as error:
         reason = describe_error(error) if isinstance(error, ValidationError) else error
         hint = "correct it, or prepare the data again"

@@ -25,6 +25,7 @@ from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.schema_text import parse_schema
 from fedbus.data.tables.levels import level_name
 from fedbus.data.tables.schema import (
+    SCHEMA_FORMAT,
     SPREAD,
     CategoryColumn,
     ClassLabel,
@@ -47,7 +48,7 @@ _DAYS_OF_A_YEAR = 365.0
 def editable_json(schema: SchemaFile | ExampleSchema) -> bytes:
     """Return the content of `schema.json`, with one line for each column, so that deleting a line removes it."""
     lines = []
-    for key, value in schema.model_dump(mode="json").items():
+    for key, value in {"version": SCHEMA_FORMAT.number, **schema.model_dump(mode="json")}.items():
         text = json.dumps(value, ensure_ascii=False)
         if key in ("columns", "left_out") and value:
             entries = ",\n  ".join(json.dumps(entry, ensure_ascii=False) for entry in value)
@@ -64,7 +65,7 @@ def read_schema(path: Path) -> tuple[DatasetManifest, ExampleSchema | None]:
     with reading(path, PreparationError, OSError, ValueError, hint=_HINT):
         text = decode_utf_8(read_limited(path))
     try:
-        schema = parse_schema(text)
+        schema = parse_schema(text, path)
         if isinstance(schema, ExampleSchema):
             return _manifest(_example_fields(schema)), schema
         return _manifest(_table_fields(schema)), None

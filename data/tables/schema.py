@@ -11,6 +11,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import Field, model_validator
 
+from fedbus.bus.formats import StoredFormat
 from fedbus.bus.schemas.values import ClassName, Frozen
 from fedbus.data.tables.questions import Acceptable
 
@@ -176,6 +177,10 @@ class ContinuousLabel(Frozen):
     has_bounds: HasBounds = False
     misfits: Misfits = "stop"
     accept: Accept = ()
+
+
+SCHEMA_FORMAT = StoredFormat("the schema", 1)
+"""The format of `schema.json`, also for photos and texts. A handwritten one may lack its `version`."""
 
 
 class TableSchema(Frozen):

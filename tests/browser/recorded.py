@@ -137,7 +137,7 @@ class RecordingEngine:
         self.kind = open_task_type(manifest.kind, manifest.model)
         self.batches: list[str] = []
         self._trainer = open_engine(
-            manifest, artifact_paths(manifest, artifacts), choice=choose(name, manifest.offered)
+            manifest, artifact_paths(manifest, artifacts), choice=choose(name, manifest.engines)
         )
 
     def begin(self, base: NDArray[np.float32], learning_rate: float | None) -> None:

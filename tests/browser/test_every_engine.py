@@ -83,7 +83,7 @@ def by_torch(case: Case) -> tuple[list[int], NDArray[np.float32]]:
 
 def natively(case: Case) -> Iterator[tuple[str, list[int], NDArray[np.float32]]]:
     """Yield the name, predictions and update of every native engine that is available and has files for the case."""
-    offered = load_manifest(case.artifacts).offered
+    offered = load_manifest(case.artifacts).engines
     for name, maker in engines().items():
         if maker.opens in offered and maker.rejection_reason() is None:
             result, _ = run_natively(case.recorded, case.artifacts, name)
@@ -107,7 +107,7 @@ async def test_every_engine_does_what_torch_does(
         tasks = {
             kind: case.recorded
             for kind, case in cases.items()
-            if files in load_manifest(case.artifacts).offered and (kind, name) not in slow
+            if files in load_manifest(case.artifacts).engines and (kind, name) not in slow
         }
         answers = await harness(chromium_with_gpu, harness_page, *tasks.values(), engine=name)
         for kind, answer in zip(tasks, answers, strict=True):

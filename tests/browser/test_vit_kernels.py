@@ -144,7 +144,7 @@ async def test_a_tab_trains_a_head_on_dinov2_with_the_kernels_as_a_native_client
     manifest = load_manifest(folder)
     paths, kind = artifact_paths(manifest, folder), open_task_type(manifest.kind, manifest.model)
     engine, base = (
-        open_remembering(manifest, paths, choice=choose(offered=manifest.offered)),
+        open_remembering(manifest, paths, choice=choose(offered=manifest.engines)),
         np.fromfile(paths["trainable"], "<f4"),
     )
     native = run_task(TaskInputs(recorded.task, recorded.spec, images, base), kind, engine, lambda _: None, lambda: 0.0)

@@ -17,11 +17,8 @@ from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UpdateSubmitted, UserEvaluated, UserJoined
 from fedbus.agents.runtime.connection import read_connection
-from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.receipts import RECEIPT
-from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.summaries import summary_of
@@ -66,17 +63,6 @@ def test_an_encoder_of_texts_is_refused_for_photos(encoder: Path) -> None:
     Path("schema.json").write_text(json.dumps(schema))
     with pytest.raises(FedbusError, match="takes texts"):
         rehearse(encoder, "bern")
-
-
-@pytest.mark.full
-def test_a_cached_model_with_the_head_of_an_earlier_version_is_built_again(encoder: Path) -> None:
-    file = build_pretrained(str(encoder), CLASSES, takes_texts=True, report=pytest.fail) / MANIFEST_NAME
-    manifest = json.loads(file.read_text())
-    del manifest["base"][FROM_NAMES_KEY]
-    file.write_text(json.dumps(manifest))
-    file.with_name(RECEIPT).unlink()
-    build_pretrained(str(encoder), CLASSES, takes_texts=True)
-    assert FROM_NAMES_KEY in file.read_text()
 
 
 def test_the_score_alone_is_that_of_a_run_without_the_others(encoder: Path) -> None:

@@ -13,8 +13,10 @@ from pydantic import BaseModel, ConfigDict
 from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched, Rejected
+from fedbus.bus.formats import StoredFormat
 from fedbus.data.class_names import ClassNames, as_given
 
+LABEL_FILE_FORMAT = StoredFormat("the label file", 1)
 MOST_SUGGESTED = 1_000
 """Most different rejected raw labels that get candidates. A person would not review more in a terminal."""
 
@@ -41,16 +43,18 @@ class LabelFile(BaseModel):
     """The labels of a dataset, by image id.
 
     Attributes:
+        version: the number of the format. Unnumbered files have the same fields.
         matched: the class of each labelled image.
         ambiguous: images whose raw label fits several classes.
         rejected: images without a raw label that fits a class.
         images: the SHA-256 of the pixels for each id, if known. A labeller that takes its labels from this file
             finds an image by it.
-        settled: the ids whose class was chosen by hand, or None in files of versions that did not record this.
+        settled: the ids whose class was chosen by hand, or None if the file does not record this.
     """
 
     model_config = ConfigDict(extra="forbid")
 
+    version: Literal[1] = 1
     matched: dict[str, str]
     ambiguous: dict[str, SetAside]
     rejected: dict[str, SetAside]

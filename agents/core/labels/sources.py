@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.labels.errors import LabelsFileError
-from fedbus.agents.core.labels.label_file import LabelFile
+from fedbus.agents.core.labels.label_file import LABEL_FILE_FORMAT, LabelFile
 from fedbus.agents.core.labels.labels import RawLabel, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.bus.schemas.values import SHA256_PATTERN
@@ -51,6 +51,7 @@ class RecordedLabels:
                 return
             entries = _RAW_LABELS.validate_python(data)
         except ValidationError:
+            LABEL_FILE_FORMAT.refuse_later_json(content, file)
             raise LabelsFileError(
                 f"{file} is not a file of recorded labels",
                 hint="use a file from fedbus data labels run, or a JSON object that maps users to lists of class "

@@ -131,7 +131,7 @@ def choose(
 
     Args:
         wanted: the name of the requested engine, or None for the preferred one that can be used.
-        offered: the names of the sets of files in the artifacts (``ArtifactManifest.offered``), or None if they are not
+        offered: the names of the sets of files in the artifacts (``ArtifactManifest.engines``), or None if they are not
             known yet.
         known: all engines, or None for those of this package.
 
@@ -170,7 +170,7 @@ def open_engine(
     Raises:
         FedbusError: no engine can open the model, or a file is damaged.
     """
-    choice = choice or choose(offered=manifest.offered)
+    choice = choice or choose(offered=manifest.engines)
     engine = choice.maker.open(manifest, {role: files[role] for role in choice.files(manifest)}, threads=threads)
     if with_runtime and isinstance(engine, _HasRuntimes):
         engine.use_fastest_runtime()

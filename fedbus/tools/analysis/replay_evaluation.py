@@ -105,7 +105,7 @@ def opened_held_out(started: RunStarted, objects: Objects, events: Sequence[Stor
     with temporary_folder("replay") as folder:
         paths = {}
         # Engines open files by path, so these are written out of the recording first.
-        choice = choose(offered=manifest.offered)
+        choice = choose(offered=manifest.engines)
         for role, file in choice.files(manifest).items():
             paths[role] = folder / file.sha256
             write_atomically(paths[role], find_object(objects, file.ref), durable=False)

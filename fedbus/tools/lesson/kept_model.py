@@ -44,7 +44,7 @@ def kept_page(artifacts: Path, model: bytes, things: Sequence[str]) -> bytes:
             hint="use the artifacts with which the model was trained",
         )
     # Artifacts can have files for several engines. The page uses ``STEP``, which needs only standard ONNX operators.
-    if STEP not in manifest.offered:
+    if STEP not in manifest.engines:
         raise ModelExportError(f"the artifacts have no files for the engine {STEP}", hint="build them again")
     try:
         template = (PAGE / _TEMPLATE).read_bytes()

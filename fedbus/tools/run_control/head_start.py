@@ -65,7 +65,7 @@ async def _new_memory(
         # There is nothing to encode, and fetching the encoder would take a second.
         return HeadMemory.first(shape, None)
     # Fetch only the tokenizer, and the files of the engine that this machine chooses.
-    roles = {*choose(offered=manifest.offered).files(manifest), TOKENIZER}
+    roles = {*choose(offered=manifest.engines).files(manifest), TOKENIZER}
     with temporary_folder("model") as folder:
         files = {role: path for role, path in artifact_paths(manifest, folder).items() if role in roles}
         for role, path in files.items():
@@ -82,7 +82,7 @@ def first_memory(
         files: the files of the model, by their roles in the manifest.
         trusted: the encoded trusted examples with their labels.
     """
-    engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
+    engine = open_remembering(manifest, files, choice=choose(offered=manifest.engines))
     task_type = open_task_type(manifest.kind, manifest.model)
 
     def features_of(examples: Tensor) -> Floats:

@@ -141,7 +141,7 @@ class EngineLearner(SimulatedLearner):
         super().__init__(data)
         self._manifest = data.graph
         self._task_type = open_task_type(data.task_type, self._manifest.model)
-        self._choice = choose(offered=self._manifest.offered)
+        self._choice = choose(offered=self._manifest.engines)
 
     @property
     def engine(self) -> str:

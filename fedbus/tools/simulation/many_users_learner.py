@@ -38,7 +38,7 @@ class ManyUsersLearner(EngineLearner):
 
     def __init__(self, data: RunData) -> None:
         super().__init__(data)
-        if STEP not in data.graph.offered:
+        if STEP not in data.graph.engines:
             raise TogetherError(
                 f"the artifacts in {data.folder} cannot train users together",
                 hint="build them again, or omit --together",

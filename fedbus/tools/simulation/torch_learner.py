@@ -37,7 +37,7 @@ class TorchLearner(ManyUsersLearner):
     """Most input values in one batch of an evaluation. A GPU needs large ones: about 100 images of 224 x 224."""
 
     def __init__(self, data: RunData, device: str) -> None:
-        if STEP not in data.graph.offered:
+        if STEP not in data.graph.engines:
             raise EngineUnavailableError(
                 f"the artifacts in {data.folder} have no training step, which the engine torch runs",
                 hint="build them again, or omit --engine and --device",

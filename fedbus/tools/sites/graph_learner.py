@@ -52,7 +52,7 @@ class GraphLearner:
         self._labels = tuple(training.labels.tolist())
         self._tensors = manifest.trainable
         self._type = open_task_type(run.started.config.kind, manifest.model)
-        choice = choose(offered=manifest.offered)
+        choice = choose(offered=manifest.engines)
         self._files = {role: run.file_of(file.ref) for role, file in choice.files(manifest).items()}
         self._engine = open_remembering(manifest, self._files, choice=choice)
         self._scorer = HeldOutScorer(

@@ -29,7 +29,7 @@ def computing_features(sources: RunSources) -> Iterator[None]:
         # A damaged file must not leave wrong features in the cache.
         manifest = load_manifest(sources.artifacts, verify=True)
         files = artifact_paths(manifest, sources.artifacts)
-        engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
+        engine = open_remembering(manifest, files, choice=choose(offered=manifest.engines))
         task_type = open_task_type(manifest.kind, manifest.model)
         for example in examples:
             if has_ended.is_set():

@@ -102,7 +102,7 @@ class Shop:
         manifest = load_manifest(artifacts)
         task_type = open_task_type(manifest.kind, manifest.model)
         engine = open_remembering(
-            manifest, artifact_paths(manifest, artifacts), choice=choose(offered=manifest.offered)
+            manifest, artifact_paths(manifest, artifacts), choice=choose(offered=manifest.engines)
         )
         examples, self._labels = task_type.decode(await self.bus.objects.get(self.photos))
         self._features = UserFeatures(task_type, engine, examples).at(slice(None))

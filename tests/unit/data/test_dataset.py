@@ -128,7 +128,7 @@ def test_images_that_do_not_match_the_manifest_are_rejected_before_writing(tmp_p
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        ({"version": 2}, "version"),
+        ({"version": "one"}, "version"),
         ({"classes": ["ant", "ant"]}, "duplicate class"),
         ({"classes": ["ant"]}, "not in classes"),
         ({"parts": []}, "the parts have 0"),

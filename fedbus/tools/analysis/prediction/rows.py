@@ -17,7 +17,7 @@ from fedbus.data.preparing.table_vectors import Encoded, encode
 from fedbus.data.tables.encode import fillings_of, positions_of
 from fedbus.data.tables.imputed_values import with_gaps
 from fedbus.data.tables.notation import Notation, find_notation
-from fedbus.data.tables.schema import CategoryColumn, NumberColumn, Scaling, SchemaFile, TableSchema
+from fedbus.data.tables.schema import SCHEMA_FORMAT, CategoryColumn, NumberColumn, Scaling, SchemaFile, TableSchema
 from fedbus.data.tables.single_cells import read_column
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import Note, some_of
@@ -70,6 +70,7 @@ def _schema_in(path: Path) -> tuple[TableSchema, Scaling | None]:
     try:
         file = SchemaFile.model_validate_json(path.read_bytes())
     except ValidationError as error:
+        SCHEMA_FORMAT.refuse_later_json(path.read_bytes(), path)
         raise PredictionError(f"{path} is damaged: {describe_error(error)}", hint=EXPORT_AGAIN) from None
     return with_gaps(file.table, file.scaling), file.scaling
 

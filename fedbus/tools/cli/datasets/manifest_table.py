@@ -59,7 +59,7 @@ def _main_rows(manifest: ArtifactManifest) -> dict[str, str]:
         f"label smoothing {manifest.label_smoothing}",
         "vs PyTorch": _describe_agreement(manifest.build),
         **_reduced_row(manifest),
-        "engines": f"onnxruntime's {', '.join(_ONNXRUNTIME_BUILDS.get(name, name) for name in manifest.offered)}",
+        "engines": f"onnxruntime's {', '.join(_ONNXRUNTIME_BUILDS.get(name, name) for name in manifest.engines)}",
     }
 
 

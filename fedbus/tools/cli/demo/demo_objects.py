@@ -44,6 +44,6 @@ def _link_for_clients(artifacts: Path) -> None:
     manifest = load_manifest(artifacts, verify=False)
     cache = default_cache()
     private_folder(cache)
-    for file in choose(offered=manifest.offered).files(manifest).values():
+    for file in choose(offered=manifest.engines).files(manifest).values():
         with suppress(FileExistsError):
             object_path(cache, file.ref).hardlink_to(artifacts / file.path)

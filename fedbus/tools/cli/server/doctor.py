@@ -166,7 +166,7 @@ async def _accounts() -> list[CheckResult]:
 
 def _engine() -> str:
     """Return the engine that a native client would choose for the default model, and why."""
-    choice = choose(offered=load_manifest(DEFAULT_ARTIFACTS).offered)
+    choice = choose(offered=load_manifest(DEFAULT_ARTIFACTS).engines)
     return f"{choice.name}, {choice.reason}"
 
 

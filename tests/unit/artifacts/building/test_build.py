@@ -294,9 +294,9 @@ def test_an_older_manifest_without_engines_offers_those_whose_files_exist(build:
     del content["engines"], content["kind"]
     content["files"] = {"prefix_model": None, **content["files"]}
     old = ArtifactManifest.model_validate(content)
-    assert (old.offered, old.kind) == (manifest.engines, manifest.kind)
+    assert (old.engines, old.kind) == (manifest.engines, manifest.kind)
     del content["files"]["optimizer_model"]
-    assert ArtifactManifest.model_validate(content).offered == {}
+    assert ArtifactManifest.model_validate(content).engines == {}
 
 
 def test_a_manifest_with_an_engine_whose_file_is_missing_is_rejected(build: Build) -> None:

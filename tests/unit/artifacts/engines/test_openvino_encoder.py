@@ -54,7 +54,7 @@ def engine_of(folder: Path, *, callers: int = 1) -> StepEngine:
 
 def remembering(folder: Path, *, threads: int = 1) -> RememberedFeatures:
     manifest = load_manifest(folder)
-    choice = choose(offered=manifest.offered)
+    choice = choose(offered=manifest.engines)
     return open_remembering(manifest, artifact_paths(manifest, folder), choice=choice, threads=threads)
 
 

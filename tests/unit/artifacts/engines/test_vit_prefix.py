@@ -47,7 +47,7 @@ def test_weights_stay_within_the_limits_for_sums_of_16_bits() -> None:
 
 def test_the_file_has_the_frozen_layers(folder: Path) -> None:
     manifest = load_manifest(folder)
-    assert manifest.offered[STEP_VIT] == (VIT_PREFIX, "predict", "step")
+    assert manifest.engines[STEP_VIT] == (VIT_PREFIX, "predict", "step")
     tensors = load_file(artifact_paths(manifest, folder)[VIT_PREFIX])
     expected = small_vit().vit.layers[1].attention.o_proj.weight.detach()
     stored = torch.mul(*from_panels(tensors["1.out"])).flatten(1)[:, : expected.shape[1]]

@@ -14,7 +14,6 @@ from transformers import AutoImageProcessor
 
 from fedbus.agents.runtime import model_cache
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.artifacts.building.folder import ARTIFACTS
 from fedbus.artifacts.building.other_head import HEAD_ROLES, has_replaceable_head, write_other_head
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.engines.sessions import InferenceSession
@@ -58,8 +57,8 @@ def test_the_head_takes_the_features_of_transformers(built_once: BuiltOnce, name
     files = artifact_paths(manifest, folder)
     features = StepEngine(manifest, files).features(PIXELS)
     assert error_of(features, source) < 0.04
-    assert STEP_ENCODER in manifest.offered
-    assert STEP_VIT not in manifest.offered, "earlier pages would take the file for that of a ViT"
+    assert STEP_ENCODER in manifest.engines
+    assert STEP_VIT not in manifest.engines
 
     weights = read_weights(manifest, files, np.fromfile(files["trainable"], "<f4"))
     assert not any("text_model" in tensor for tensor in weights)
@@ -87,7 +86,7 @@ def test_other_classes_share_the_frozen_files_without_torch(dinov2: str) -> None
     first = build_pretrained(dinov2, CLASSES, report=refuse)
     manifest = load_manifest(Path(folder))
     assert (manifest.model.classes, manifest.has_new_head) == (("dog", "eel"), True)
-    assert STEP_HALF in manifest.offered
+    assert STEP_HALF in manifest.engines
     for role, path in artifact_paths(manifest, Path(folder)).items():
         assert path.samefile(first / path.name) == (role not in HEAD_ROLES)
 
@@ -112,7 +111,7 @@ def test_stored_features_serve_other_classes(dinov2: str) -> None:
     for classes in (CLASSES, ("dog", "eel")):
         folder = build_pretrained(dinov2, classes, report=refuse)
         manifest = load_manifest(folder)
-        engine = open_remembering(manifest, artifact_paths(manifest, folder), choice=choose(offered=manifest.offered))
+        engine = open_remembering(manifest, artifact_paths(manifest, folder), choice=choose(offered=manifest.engines))
         # Only features that are much smaller than their photos are stored without a conversion.
         engine.of_stored(photos.astype(np.int16), convert)
     assert conversions == [2]
@@ -141,15 +140,6 @@ def test_the_classes_of_the_pretrained_head_are_not_given_a_new_one(dinov2: str)
     file.write_text(json.dumps(manifest))
     with pytest.raises(BuildsAgainError):
         build_pretrained(dinov2, ["eel", "dog"], report=refuse)
-
-
-def test_a_dinov2_of_an_earlier_version_is_built_again(dinov2: str) -> None:
-    file = build_pretrained(dinov2, CLASSES) / MANIFEST_NAME
-    manifest = json.loads(file.read_text())
-    del manifest["base"]["backbone"]
-    ARTIFACTS.write(file, json.dumps(manifest).encode())
-    with pytest.raises(BuildsAgainError):
-        build_pretrained(dinov2, CLASSES, report=refuse)
 
 
 def test_a_single_class_is_refused(dinov2: str) -> None:

@@ -84,7 +84,7 @@ def test_the_error_for_an_unusable_engine_has_the_reason(
 
 @needs_ort_training
 def test_the_bundled_artifacts_have_files_for_native_training() -> None:
-    offered = load_manifest(DEFAULT_ARTIFACTS).offered
+    offered = load_manifest(DEFAULT_ARTIFACTS).engines
     assert choose(offered=offered).name == "onnxruntime"
     assert {"onnxruntime", "ort-training"} <= engines().keys()
 

@@ -24,7 +24,7 @@ RATE = MANIFEST.optimizer.learning_rate
 
 
 def open_named(name: str, manifest: ArtifactManifest, folder: Path) -> Engine:
-    choice = choose(name, manifest.offered)
+    choice = choose(name, manifest.engines)
     paths = artifact_paths(manifest, folder)
     # Only the files that the engine names, because a client fetches no others.
     files = {role: paths[role] for role in choice.files(manifest)}
