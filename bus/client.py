@@ -118,8 +118,9 @@ class Bus:
             create_streams: create missing streams and update outdated ones. Set it to false in programs that only read.
 
         Raises:
-            BrokerUnavailableError: the broker did not answer in time, refuses the login, is too old, or has no
-                JetStream.
+            BrokerUnavailableError: the broker did not answer in time, refuses the login, is too old, has no
+                JetStream, or has the streams of an earlier version.
+            LaterFormatError: it has those of a later version.
             StreamTakenError: another application has a stream with a name or subject that fedbus needs.
             StreamRefusedError: the broker refuses to create or update a stream.
             NoStreamsError: there are no streams, and ``create_streams`` is false.

@@ -93,10 +93,10 @@ class BrokerReplacedError(BrokerUnavailableError):
 
 
 class BrokerOutdatedError(BrokerUnavailableError):
-    """An earlier version of fedbus started this broker, and its logins lack permissions.
+    """The broker has the logins or the streams of an earlier version of fedbus.
 
-    Restart the broker with this version. For your own nats-server, repeat your `fedbus nats-config`, and restart
-    it. Waiting agents then continue. See [upgrading](../operate/upgrading.md).
+    Restart it with this version. For your own nats-server, repeat your `fedbus nats-config`, restart the server, and
+    run `fedbus streams`. Waiting agents then continue. See [upgrading](../operate/upgrading.md).
     """
 
     code = "broker_outdated"

@@ -18,7 +18,6 @@ from fedbus.agents.runtime.metric_values import MetricValue
 from fedbus.agents.runtime.round_gauges import RoundStatus, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import PermissionDeniedError
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
@@ -106,12 +105,8 @@ class Dispatcher(LiveAgent):
         has_lost_events = bool(self._bus.unreadable)
         if due is None or has_lost_events:
             return
-        try:
-            await self._follower.publish(due, cause=None)
-            log.info("%d runs are open", len(due.open), extra={"run": due.run})
-        except PermissionDeniedError as error:
-            # A broker set up for an earlier version does not allow checkpoints. They only make agents start faster.
-            log.warning("%s: agents will take longer to start (%s)", error.message, error.hint)
+        await self._follower.publish(due, cause=None)
+        log.info("%d runs are open", len(due.open), extra={"run": due.run})
 
     def figures(self) -> list[MetricValue]:
         """Return metrics about the rounds of unfinished runs, and the ε so far of protected ones."""

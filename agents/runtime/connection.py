@@ -8,7 +8,6 @@ broker, or is set together with a login.
 from __future__ import annotations
 
 import contextlib
-import hmac
 import os
 import secrets
 from collections.abc import Callable, Mapping
@@ -17,11 +16,13 @@ from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from fedbus.agents.core.schemas.events import ROLES
+from fedbus.agents.core.schemas import events  # noqa: F401 - they declare the roles that get passwords
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, DEFAULT_URL, BusSettings
+from fedbus.bus.broker.store_format import STORE_FORMAT
 from fedbus.bus.process.files import write_private
+from fedbus.bus.process.folder_format import read_format
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.outputs import Output
 from fedbus.bus.process.private import private_folder
@@ -129,13 +130,15 @@ def read_connection(store: Path = DEFAULT_STORE) -> InstanceInfo | None:
 
     If the gateway has written its URL to ``gateway.url``, this URL replaces the one in ``connection.json``, because the
     gateway may have picked a free port.
+
+    Raises:
+        LaterFormatError: a later version has written the store.
     """
+    read_format(store, STORE_FORMAT)
     try:
         instance = InstanceInfo.model_validate_json((store / FILE_NAME).read_bytes())
     except OSError, ValidationError:
         return None
-    if instance.passwords:
-        instance = instance.model_copy(update={"passwords": _with_added_roles(instance.passwords)})
     with contextlib.suppress(OSError):
         instance = instance.model_copy(update={"gateway_url": (store / GATEWAY_FILE).read_text("utf-8").strip()})
     return instance
@@ -157,16 +160,6 @@ def shared_connection(store: Path = DEFAULT_STORE) -> InstanceInfo:
     created.write(store, replace=existing is not None)
     # Another process may have written its file first, and all must use the same passwords.
     return read_connection(store) or created
-
-
-def _with_added_roles(passwords: dict[str, str]) -> dict[str, str]:
-    """Add a password for each role that is missing because an older version wrote the file.
-
-    The new passwords are derived from all the others. So all processes that read the file get the same ones, and a
-    program that has the password of only one role cannot compute them.
-    """
-    key = "\n".join(passwords[role] for role in sorted(passwords)).encode()
-    return {role: hmac.digest(key, role.encode(), "sha256").hex() for role in ROLES} | passwords
 
 
 def misleading_variables(connection: InstanceInfo) -> list[str]:
@@ -217,14 +210,12 @@ class BrokerDiscovery:
 
     def _added(self) -> dict[str, str]:
         """Return the variables of the instance in the file, unless the environment names its own broker or login."""
-        instance = read_connection(self._store)
-        if instance is None:
-            return {}
         url = self._environment.get("NATS_URL")
-        if url is not None:
-            has_own_login = any(name in self._environment for name in _LOGINS)
-            if has_own_login or _host_and_port(url) != _host_and_port(instance.nats_url):
-                return {}
+        if url is not None and any(name in self._environment for name in _LOGINS):
+            return {}
+        instance = read_connection(self._store)
+        if instance is None or (url is not None and _host_and_port(url) != _host_and_port(instance.nats_url)):
+            return {}
         return instance.env(self._role)
 
 

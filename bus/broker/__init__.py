@@ -8,7 +8,7 @@ Start with ``connection``, whose ``BrokerConnection.persist`` repeats a request 
 
 - Connecting: ``settings``, ``connect``, ``server_version``, ``nats_client``, ``nats_errors`` and ``stalled_writes``.
 - Faster than single requests: ``pipelining``, and ``direct_get`` with its ``inboxes``.
-- Streams: ``topology``, ``stream_setup``, ``stream_contents`` and ``erasure``.
+- Streams: ``topology``, ``stream_setup``, ``store_format``, ``stream_contents`` and ``erasure``.
 - Access: ``permissions``, ``login_checks``, ``reader_consumers``, ``tokens`` and ``audit``.
-- Embedded servers: ``server``, ``cluster``, ``leaf``, ``full_disk`` and ``store_upgrade``.
+- Embedded servers: ``server``, ``cluster``, ``leaf`` and ``full_disk``.
 """

@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
 
 from fedbus.bus.broker.leaf import map_to_hub_domain
 from fedbus.bus.broker.permissions import (
@@ -38,9 +39,14 @@ _NO_STREAM_DELETION = {"$SYS": {"mappings": {"$JS.API.STREAM.DELETE.*": "denied"
 _Block = dict[str, object]
 
 
-def new_passwords() -> dict[str, str]:
-    """Return a new random password for each role."""
-    return {role: secrets.token_urlsafe(24) for role in roles()}
+def new_passwords(kept: Mapping[str, str] | None = None) -> dict[str, str]:
+    """Return a password for each role: the one in ``kept``, or else a new random one."""
+    return {**{role: secrets.token_urlsafe(24) for role in roles()}, **(kept or {})}
+
+
+def has_global_streams(store: Path) -> bool:
+    """Return whether a broker's folder has its streams in ``GLOBAL_ACCOUNT``. Those of a cluster cannot leave it."""
+    return (store / "jetstream" / GLOBAL_ACCOUNT / "streams").is_dir()
 
 
 def separate_accounts(passwords: Mapping[str, str]) -> str:
@@ -145,10 +151,7 @@ def _live_imports(role: str, names: Mapping[str, str]) -> list[_Block]:
 
 
 def _hidden_audit_trail() -> dict[str, str]:
-    """Return mappings with which the audit trail does not exist. The state of a stream lists its subjects.
-
-    A denial would stop agents of earlier versions, which ask for the state of every stream when they start.
-    """
+    """Return mappings with which the audit trail does not exist. The state of a stream lists its subjects."""
     return {subject: f"{subject}_HIDDEN" for subject in map_to_hub_domain([f"$JS.API.STREAM.INFO.{AUDIT_STREAM}"])}
 
 

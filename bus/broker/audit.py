@@ -16,7 +16,6 @@ from pydantic import ValidationError
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import REPLY_HEADER, read_at_leader
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.errors import BrokerOutdatedError
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, KEPT_ENTRIES, Action, AuditEntry, audit_filter
 
 log = logging.getLogger(__name__)
@@ -42,16 +41,10 @@ class AuditTrail:
 
     def __init__(self, connection: BrokerConnection) -> None:
         self._connection = connection
-        self._denied_at: int | None = None
-        """The value of ``connection.losses`` when the broker last denied an entry."""
 
     async def add(self, entry: AuditEntry) -> None:
-        """Store an entry. Only warn if the broker is still set up for an earlier version, so that runs go on."""
+        """Store an entry. Only warn if the broker has lost the trail's stream, so that runs go on."""
         connection = self._connection
-        # Waiting for a denial takes seconds, so drop further entries until the connection has been lost. Only a restart
-        # of the broker can bring new permissions, and it ends the connection.
-        if self._denied_at == connection.losses:
-            return
         body = entry.model_dump_json(exclude_defaults=True).encode()
         try:
             # `persist` would wait for ever, because a missing stream never replies. So check first.
@@ -59,9 +52,6 @@ class AuditTrail:
             await connection.persist(lambda: connection.js.publish(entry.subject, body, stream=AUDIT_STREAM))
         except NotFoundError:
             log.warning("the audit trail gets no entries until the operator has run `fedbus streams`")
-        except BrokerOutdatedError as error:
-            self._denied_at = connection.losses
-            log.warning("the audit trail gets no entries: %s (%s)", error.message, error.hint)
 
     async def entries(self, action: Action | None = None) -> list[AuditEntry]:
         """Return all entries, or those of one action. An entry that a retry has stored twice is returned once.
@@ -80,9 +70,10 @@ class AuditTrail:
 
     async def extent(self) -> TrailExtent | None:
         """Return what the broker knows about the trail as a whole, or None if it has no stream for it."""
-        if AUDIT_STREAM in self._connection.missing_streams:
+        try:
+            info = await self._connection.stream_info(AUDIT_STREAM)
+        except NotFoundError:
             return None
-        info = await self._connection.stream_info(AUDIT_STREAM)
         counts = (await stream_state(self._connection, AUDIT_STREAM, ALL_AUDIT_ENTRIES)).subjects.values()
         assert info.created is not None
         removed = info.state.last_seq - info.state.messages

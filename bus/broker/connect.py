@@ -19,11 +19,10 @@ from nats.aio.client import Client
 from nats.js.api import StreamInfo
 from nats.js.errors import APIError
 
-from fedbus.bus.broker.login_checks import unknown_role_hint
 from fedbus.bus.broker.nats_client import NatsClient
 from fedbus.bus.broker.nats_errors import TlsMissingError, error_text, refusal_hint
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError
+from fedbus.bus.errors import BrokerUnavailableError, FedbusError, PermissionDeniedError
 from fedbus.bus.process.throttled_log import REMIND_S, ThrottledLog
 
 CANCEL_AGAIN_S = 0.1
@@ -170,7 +169,7 @@ class Connector:
         if hint := refusal_hint(self._last_error):
             raise BrokerUnavailableError(
                 f"the broker at {self._settings.shown_address} refuses the connection: {error_text(self._last_error)}",
-                hint=unknown_role_hint(self._settings) + hint,
+                hint=hint,
             )
 
 
@@ -214,6 +213,8 @@ class BrokerLocator:
         except (ValueError, nats.errors.Error) as wrong:
             # The text of the error may contain a login.
             self._waiting_log.waits(f"cannot use the new settings of the broker: {type(wrong).__name__}")
+        except FedbusError as refused_store:
+            self._waiting_log.waits(refused_store.with_hint)
         hint = refusal_hint(error)
         refusing = "but" if isinstance(error, TlsMissingError) else "which refuses:"
         refused = f", {refusing} {error_text(error)}; {hint}" if hint else ""

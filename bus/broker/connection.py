@@ -27,13 +27,16 @@ from fedbus.bus.broker.permissions import CREATE_EVENT_STREAM
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.stalled_writes import StalledWrites
+from fedbus.bus.broker.store_format import refuse_later_streams
 from fedbus.bus.errors import (
     BrokerOutdatedError,
     BrokerReplacedError,
     BrokerUnavailableError,
+    FedbusError,
     PermissionDeniedError,
     StreamsNotMovedError,
 )
+from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.private_fields import PrivateFields
 from fedbus.bus.schemas.subjects import EVENT_STREAM
@@ -91,7 +94,6 @@ class BrokerConnection:
         stalled_writes: the writes that fail although the broker is connected.
         user: user name of the login, which is the role; ``None`` without one.
         private_fields: encrypts and decrypts events. ``prepare_streams`` gives it the key, if this login may have it.
-        missing_streams: the streams that a broker of an earlier version lacks, in a program that only reads.
         newest: the highest sequence of an event that ``Bus.follow`` has read through this connection.
         unreadable: sequences of events that no broker could return, because the store is damaged.
         erased: sequences of events that were erased on purpose. ``erasure.erased_sequences`` keeps its cache here.
@@ -111,7 +113,6 @@ class BrokerConnection:
         self.stalled_writes = StalledWrites()
         self.user = self._locator.settings.user
         self.private_fields = PrivateFields()
-        self.missing_streams: set[str] = set()
         self.newest = 0
         self.unreadable: set[int] = set()
         self.erased: set[int] = set()
@@ -124,7 +125,7 @@ class BrokerConnection:
         """Time of the first failed request since the broker's last reply to any request."""
         self._up = asyncio.Event()
         """Set while requests may proceed, and also after ``_final_error``, so that waiting ones wake and raise it."""
-        self._final_error: BrokerUnavailableError | None = None
+        self._final_error: FedbusError | None = None
         self._stream_created: datetime | None = None
         self._leaders: dict[str, tuple[object, float]] = {}
         """For each stream, its leader and the time at which ``outlast_former_leader`` first saw it."""
@@ -177,6 +178,7 @@ class BrokerConnection:
             BrokerReplacedError: the broker at this address no longer has the events that were read before.
             BrokerOutdatedError: the broker has the permissions of an earlier version, and does not let this login
                 receive replies.
+            LaterFormatError: a later version has migrated the broker's store meanwhile.
         """
         await self._up.wait()
         if self._final_error is not None:
@@ -447,9 +449,19 @@ class BrokerConnection:
         self._resuming = asyncio.create_task(self._resume())
 
     async def _resume(self) -> None:
-        """Let all requests continue, unless the broker lacks the events that were read before."""
-        get_info = partial(self.stream_info, EVENT_STREAM, resuming=True)
-        if self._stream_created is None or await is_same_stream(get_info, self._stream_created, self.newest):
+        """Let all requests continue, unless the store lacks the events that were read before, or has a later format."""
+
+        async def get_info() -> StreamInfo:
+            info = await self.stream_info(EVENT_STREAM, resuming=True)
+            refuse_later_streams(info.config, self.settings.shown_address)
+            return info
+
+        try:
+            is_same = self._stream_created is None or await is_same_stream(get_info, self._stream_created, self.newest)
+        except LaterFormatError as error:
+            self._fail(error)
+            return
+        if is_same:
             log.warning("reconnected to the broker")
             self.stalled_writes.forget()
             self._locator.reconnected()
@@ -476,7 +488,7 @@ class BrokerConnection:
             )
         )
 
-    def _fail(self, error: BrokerUnavailableError) -> None:
+    def _fail(self, error: FedbusError) -> None:
         """Raise this error in all current and future requests."""
         self._final_error = self._final_error or error
         self._up.set()

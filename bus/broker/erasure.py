@@ -81,10 +81,7 @@ async def _write_note(connection: BrokerConnection, sequences: Sequence[int]) ->
 
 
 async def count_notes(connection: BrokerConnection) -> int:
-    """Return the number of notes, which grows with each erasure, or 0 if the broker answers with an error.
-
-    This asks only for the stream's state, which even a broker with the permissions of an earlier fedbus allows.
-    """
+    """Return the number of notes, which grows with each erasure, or 0 if the broker answers with an error."""
     with contextlib.suppress(APIError):
         return (await stream_state(connection, DELETION_STREAM, NOTES)).subjects.get(NOTES, 0)
     return 0

@@ -7,14 +7,11 @@ comes from an earlier version.
 from __future__ import annotations
 
 from fedbus.bus.broker.permissions import denied_subjects, writable_subjects
-from fedbus.bus.broker.settings import BusSettings, inbox_prefix
+from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.errors import BrokerOutdatedError, NoWordsError
 from fedbus.bus.schemas.buckets import buckets_of
-from fedbus.bus.schemas.payload import EDGE, GC, OPERATOR, READER, roles
+from fedbus.bus.schemas.payload import OPERATOR, roles
 from fedbus.bus.schemas.subjects import matches
-
-_ADDED_ROLES = (EDGE, GC, READER)
-"""Logins that the brokers of some earlier versions lack."""
 
 
 def outdated_error(address: str) -> BrokerOutdatedError:
@@ -35,13 +32,6 @@ def should_allow(role: str | None, subject: str) -> bool:
 def is_own_inbox(role: str | None, subject: str) -> bool:
     """Return whether this version's permissions let ``role`` receive replies on ``subject``, which is in lower case."""
     return role is not None and _is_role(role) and subject.startswith(f"{inbox_prefix(role)}.".lower())
-
-
-def unknown_role_hint(settings: BusSettings) -> str:
-    """Return the beginning of a hint if the broker may be too old to have this login, or an empty string."""
-    if settings.user not in _ADDED_ROLES:
-        return ""
-    return f"if an earlier version started it, restart it with this one, which adds the login {settings.user}; else "
 
 
 def is_agent(user: str | None) -> bool:

@@ -20,12 +20,11 @@ from typing import BinaryIO
 
 from pydantic import SecretStr
 
-from fedbus.bus.broker.accounts import authorization, separate_accounts, single_account
+from fedbus.bus.broker.accounts import authorization, has_global_streams, separate_accounts, single_account
 from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.full_disk import storage_limit, until_restart_helps
 from fedbus.bus.broker.leaf import DOMAIN, edge_config, hub_config
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.broker.store_upgrade import allow_deletions, has_global_streams, move_streams
 from fedbus.bus.errors import ServerStartError, StoreLockedError
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.disks import is_full, until_room
@@ -228,26 +227,19 @@ async def embedded_server(
             (``fedbus.bus.broker.leaf``).
 
     Raises:
-        StoreLockedError: another process uses the store.
-        OutputTakenError: the store is the folder of another nats-server.
+        StoreLockedError, OutputTakenError: as ``locked_store``.
         PortTakenError: ``port`` is in use, or this process may not use it.
         HostUnusableError: ``port`` is not 0, and ``host`` is not an address of this machine.
         ServerStartError: nats-server is not installed, ended, or was not ready in time. The message has the end of its
             log.
     """
-    _CONFIGS.check(store / _CONFIG)
-    async with _locked(store) as lock:
+    async with locked_store(store) as lock:
         if port:
             check_port_free(host, port, hint=OTHER_BROKER_PORT)
         if passwords:
             token = ""
         elif not token:
             token = _load_or_create(store / "token", lambda: secrets.token_urlsafe(24))
-        # Editing an earlier version's store cannot work in a cluster, which keeps the settings in its replicated log.
-        if member is None:
-            allow_deletions(store)
-            if passwords:
-                move_streams(store)
         if not passwords:
             # JSON strings are also valid in nats-server's config format.
             blocks = f"authorization {{ token: {json.dumps(token)} }}\n"
@@ -295,8 +287,14 @@ def find_nats_server() -> str:
 
 
 @contextlib.asynccontextmanager
-async def _locked(store: Path) -> AsyncIterator[int]:
-    """Create the store, hold its lock until the end of the block, and yield the lock's file descriptor."""
+async def locked_store(store: Path) -> AsyncIterator[int]:
+    """Create a broker's folder, hold its lock until the end of the block, and yield the lock's file descriptor.
+
+    Raises:
+        StoreLockedError: another process uses it.
+        OutputTakenError: it is the folder of another nats-server.
+    """
+    _CONFIGS.check(store / _CONFIG)
     await asyncio.to_thread(private_folder, store)
     lock = os.open(store / _LOCK, os.O_RDWR | os.O_CREAT, 0o600)
     try:

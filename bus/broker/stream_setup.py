@@ -14,19 +14,17 @@ from functools import partial
 
 from nats.js.errors import ServiceUnavailableError
 
-from fedbus.bus.broker.connection import BrokerConnection, open_connection
+from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.login_checks import is_agent, is_role, readable_buckets
 from fedbus.bus.broker.nats_errors import NO_JETSTREAM_CODES, error_text
 from fedbus.bus.broker.permissions import ACCOUNT_REQUEST
-from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError
 from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.audit import AUDIT_STREAM
-from fedbus.bus.schemas.buckets import BUCKETS, EVENT_KEY_SUBJECT, SITE_RESULTS, stream_of
+from fedbus.bus.schemas.buckets import EVENT_KEY_SUBJECT, SITE_RESULTS, stream_of
 from fedbus.bus.schemas.payload import EDGE
 from fedbus.bus.schemas.private_fields import KeyedFields, new_key
-from fedbus.bus.schemas.subjects import EVENT_STREAM
 
 REPLY_S = 30.0
 """Seconds for the broker to reply to requests about streams. A cluster that has just started elects its leaders first,
@@ -47,31 +45,16 @@ async def prepare_streams(link: BrokerConnection, *, create: bool, limited: bool
     Raises:
         JetStreamMissingError: the broker or this account has no JetStream.
         BrokerUnavailableError: the broker does not reply in time.
-        BrokerOutdatedError: the broker has the permissions of an earlier version.
-        StreamTakenError, StreamRefusedError, NoStreamsError: see ``fedbus.bus.broker.topology``.
+        BrokerOutdatedError: the broker has the permissions or the streams of an earlier version.
+        LaterFormatError, StreamTakenError, StreamRefusedError, NoStreamsError: see ``fedbus.bus.broker.topology``.
     """
     reminder = ThrottledLog(log.warning)
     while True:
         try:
-            return await _prepare_once(link, create=create, limited=limited)
+            return await prepare_once(link, create=create, limited=limited)
         except PermissionDeniedError as error:
             reminder.waits(f"{error.message}; waiting until the operator has run `fedbus streams`")
             await asyncio.sleep(PAUSE_S)
-
-
-async def update_streams(settings: BusSettings, *, wait_s: float) -> int:
-    """Create or update fedbus's streams, and return the number of servers that store each.
-
-    Args:
-        wait_s: seconds to wait for the broker.
-
-    Raises:
-        PermissionDeniedError: a stream has to be created or updated, and this login may not do so.
-        FedbusError: as ``open_connection`` and ``prepare_streams``.
-    """
-    async with open_connection(lambda: settings, name="streams", wait_s=wait_s, on_waiting=None) as link:
-        await _prepare_once(link, create=True, limited=True)
-        return (await link.stream_info(EVENT_STREAM)).config.num_replicas or 1
 
 
 async def account_of(link: BrokerConnection) -> str:
@@ -84,10 +67,21 @@ async def account_of(link: BrokerConnection) -> str:
     return str(json.loads(reply.data)["data"]["account"])
 
 
-async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) -> None:
-    """Set up or check the streams. Retry while the broker is unavailable, but not if it denies the request."""
+async def prepare_once(link: BrokerConnection, *, create: bool, limited: bool, migrating: bool = False) -> None:
+    """Do as ``prepare_streams``, but raise PermissionDeniedError instead of waiting for the operator.
+
+    Args:
+        migrating: as for ``ensure_topology``.
+    """
     address = link.settings.shown_address
-    attempt = partial(_create_streams if create else _check_streams, link)
+    if create:
+        hidden = [AUDIT_STREAM] if is_agent(link.user) else []
+        replicas = link.settings.replicas
+        attempt = partial(
+            ensure_topology, link.js, replicas=replicas, address=address, without=hidden, migrating=migrating
+        )
+    else:
+        attempt = partial(check_topology, link.js, address=address)
     try:
         async with asyncio.timeout(REPLY_S if limited else None):
             await link.persist(partial(_try_setup, link, attempt))
@@ -105,23 +99,10 @@ async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) 
         ) from None
 
 
-async def _create_streams(link: BrokerConnection) -> None:
-    unused = []
-    if is_agent(link.user):
-        readable = readable_buckets(link.user)
-        unused = [AUDIT_STREAM, *(stream_of(bucket.name) for bucket in BUCKETS if bucket.name not in readable)]
-    settings = link.settings
-    await ensure_topology(link.js, without=unused, replicas=settings.replicas, address=settings.shown_address)
-
-
-async def _check_streams(link: BrokerConnection) -> None:
-    link.missing_streams = await check_topology(link.js, address=link.settings.shown_address)
-
-
 async def _load_key(link: BrokerConnection, *, create: bool) -> None:
     """Give the connection the key of the events' private fields, if its login may have it."""
     stream = stream_of(SITE_RESULTS)
-    if SITE_RESULTS not in readable_buckets(link.user) or stream in link.missing_streams:
+    if SITE_RESULTS not in readable_buckets(link.user):
         return
     while (stored := await link.next_message(stream, EVENT_KEY_SUBJECT, 1)) is None and create:
         if is_agent(link.user):

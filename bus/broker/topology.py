@@ -2,8 +2,7 @@
 
 Streams of other applications on the same broker are never changed (``is_ours``).
 
-Only the operator's login may create or update streams. Agents have to wait for the operator if a stream is missing or
-outdated. So this module avoids updates that are not essential.
+Only the operator's login may create or update streams. Agents wait for the operator if one is missing or outdated.
 """
 
 from __future__ import annotations
@@ -12,7 +11,6 @@ import asyncio
 import contextlib
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import Any
 
 import nats.errors
 from nats.js import JetStreamContext
@@ -20,7 +18,8 @@ from nats.js.api import DiscardPolicy, StorageType, StoreCompression, StreamConf
 from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.nats_errors import is_outage
-from fedbus.bus.errors import NoStreamsError, StreamRefusedError, StreamTakenError
+from fedbus.bus.broker.store_format import MARK, NUMBER, STORE_FORMAT, format_of, is_ours, refuse_later_streams
+from fedbus.bus.errors import BrokerOutdatedError, NoStreamsError, StreamRefusedError, StreamTakenError
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, KEPT_ENTRIES
 from fedbus.bus.schemas.buckets import BUCKETS, KEY_SUBJECTS, SITE_RESULTS, BucketRights, stream_of
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
@@ -32,12 +31,9 @@ from fedbus.bus.schemas.subjects import (
     DLQ_STREAM,
     EVENT_STREAM,
     EVENTS,
-    OBJECT_STREAM,
     TOKEN_STREAM,
 )
 
-MARK = {"fedbus": "stream"}
-"""Stream metadata that distinguishes fedbus's streams from those of other applications."""
 OTHER_SERVER_HINT = (
     "set NATS_URL to a server for fedbus alone (`fedbus broker` starts one); see docs/operate/scale_out.md"
 )
@@ -133,73 +129,62 @@ STREAMS: tuple[StreamConfig, ...] = (
 )
 
 
-def is_ours(config: StreamConfig) -> bool:
-    """Return whether fedbus created this stream.
+async def check_topology(js: JetStreamContext, *, address: str) -> None:
+    """Check that fedbus's streams exist in today's format. Change nothing.
 
-    Streams of versions that did not set ``MARK`` are recognised by their description.
-    """
-    if MARK.items() <= (config.metadata or {}).items():
-        return True
-    return (config.name, config.description) in _OLD_DESCRIPTIONS.items()
-
-
-def is_ours_on_disk(settings: dict[str, Any]) -> bool:
-    """Return ``is_ours`` for the settings that a broker keeps in a stream's folder."""
-    fields: dict[str, Any] = {name: settings.get(name) for name in ("name", "description", "metadata")}
-    return is_ours(StreamConfig(**fields))
-
-
-async def check_topology(js: JetStreamContext, *, address: str) -> set[str]:
-    """Check that fedbus's event stream exists, and return the names of the missing other streams. Change nothing.
+    The audit trail may be missing: it is hidden from most logins, and its reader reports its loss.
 
     Args:
         address: address of the broker, for messages.
 
     Raises:
-        NoStreamsError: there is no event stream.
-        StreamTakenError: another application has a stream with one of the names.
+        NoStreamsError: a stream is missing.
+        StreamTakenError, BrokerOutdatedError, LaterFormatError: as ``ensure_topology``.
     """
-    present_streams = await _present_streams(js, STREAMS, address)
-    missing = {str(stream.name) for stream, present in zip(STREAMS, present_streams, strict=True) if present is None}
+    streams = [stream for stream in STREAMS if stream.name != AUDIT_STREAM]
+    present_streams = await _present_streams(js, streams, address)
+    missing = [str(stream.name) for stream, present in zip(streams, present_streams, strict=True) if present is None]
     if EVENT_STREAM in missing:
         raise NoStreamsError(
             f"the broker at {address} has no streams of fedbus, so no run was started there",
             hint="check NATS_URL; on your own nats-server, `fedbus streams` creates them",
         )
-    return missing
+    if missing:
+        raise NoStreamsError(f"the broker at {address} lacks {_names_text(missing)}", hint="run `fedbus streams`")
 
 
 async def ensure_topology(
-    js: JetStreamContext, *, replicas: int | None = None, address: str = "NATS_URL", without: Collection[str] = ()
+    js: JetStreamContext,
+    *,
+    replicas: int | None = None,
+    address: str = "NATS_URL",
+    without: Collection[str] = (),
+    migrating: bool = False,
 ) -> None:
     """Create missing streams, and update outdated ones. Safe to run at any time.
 
     Args:
         replicas: number of brokers that store each stream; ``None`` keeps the current number.
-        without: names of streams that the caller does not need, so that an upgrade does not make it wait for them.
+        without: names of streams that the caller cannot see.
+        migrating: accept streams of an earlier format. They keep its number.
         address: address of the broker, for messages.
 
     Raises:
         StreamTakenError: another application has a stream with one of the names or subjects. It was not changed.
         StreamRefusedError: the broker refuses a setting.
+        BrokerOutdatedError, LaterFormatError: the streams have another format. They were not changed.
     """
     streams = [stream for stream in STREAMS if stream.name not in without]
-    present_streams = await _present_streams(js, streams, address)
+    present_streams = await _present_streams(js, streams, address, migrating=migrating)
     wanted_streams = [
         _wanted(stream, present, replicas) for stream, present in zip(streams, present_streams, strict=True)
     ]
-    # Before updating any stream, make sure that the broker does not still run with an earlier version's permissions.
-    if any(
-        present and _differs(_merged(present, wanted), present)
-        for present, wanted in zip(present_streams, wanted_streams, strict=True)
-    ):
-        await _check_permissions(js)
     created: list[str] = []
     for wanted, present in zip(wanted_streams, present_streams, strict=True):
         assert wanted.name is not None
         try:
             if present is None:
-                await js.add_stream(wanted)
+                await js.add_stream(replace(wanted, metadata=MARK | NUMBER) if wanted.name == EVENT_STREAM else wanted)
                 created.append(wanted.name)
             else:
                 merged = _merged(present, wanted)
@@ -236,24 +221,14 @@ def _wanted(stream: StreamConfig, present: StreamConfig | None, replicas: int | 
     return replace(stream, num_replicas=replicas, metadata=MARK, compression=compression)
 
 
-async def _check_permissions(js: JetStreamContext) -> None:
-    """Fail if the broker still has the permissions of an earlier version, whose streams must not be updated.
-
-    Agents of that version may still use the broker, and could not store objects after the update. The test is a request
-    that earlier versions deny to every role. ``ensure_topology`` runs inside ``BrokerConnection.persist``, which turns
-    the denial into an error.
-    """
-    with contextlib.suppress(NotFoundError):
-        await js.get_msg(EVENT_STREAM, seq=1)
-
-
 async def _present_streams(
-    js: JetStreamContext, streams: Sequence[StreamConfig], address: str
+    js: JetStreamContext, streams: Sequence[StreamConfig], address: str, *, migrating: bool = False
 ) -> list[StreamConfig | None]:
     """Return the present configuration of each stream, or ``None`` where it does not exist.
 
     Raises:
         StreamTakenError: one of them belongs to another application.
+        BrokerOutdatedError, LaterFormatError: they have an earlier format and are not ``migrating``, or a later one.
     """
     configs: list[StreamConfig | None] = []
     for stream in streams:
@@ -269,6 +244,14 @@ async def _present_streams(
                 f"(subjects: {_names_text(present.subjects or ())}); nothing was changed",
                 hint=OTHER_SERVER_HINT,
             )
+        if stream.name == EVENT_STREAM:
+            refuse_later_streams(present, address)
+            if format_of(present) < STORE_FORMAT.number and not migrating:
+                raise BrokerOutdatedError(
+                    f"the broker at {address} has the streams of an earlier version",
+                    hint="restart it with this version; for your own nats-server, repeat your `fedbus nats-config`, "
+                    "restart the server, and run `fedbus streams` with the operator's login",
+                )
         configs.append(present)
     return configs
 
@@ -285,11 +268,8 @@ def _merged(present: StreamConfig, wanted: StreamConfig) -> StreamConfig:
 
 
 def _differs(merged: StreamConfig, present: StreamConfig) -> bool:
-    """Return whether a stream must be updated. A missing ``MARK`` or another description is no reason.
-
-    Agents may not update streams, so each update after an upgrade makes them wait for the operator.
-    """
-    return replace(merged, metadata=present.metadata, description=present.description) != present
+    """Return whether a stream must be updated. Another description is no reason to make agents wait for that."""
+    return replace(merged, description=present.description) != present
 
 
 async def _remove_empty(js: JetStreamContext, created: Sequence[str]) -> None:
@@ -319,14 +299,6 @@ def _names_text(names: Sequence[str]) -> str:
     return ", ".join(names[:_SHOWN_NAMES]) + (", …" if len(names) > _SHOWN_NAMES else "")
 
 
-_OLD_DESCRIPTIONS = {
-    EVENT_STREAM: "every durable event of every run",
-    DLQ_STREAM: "messages that nobody could understand or handle",
-    OBJECT_STREAM: "immutable objects named by their SHA-256",
-    TOKEN_STREAM: "the newest record of each join token, without its secret",
-    DELETION_STREAM: "what was deleted from the object store, and why",
-}
-"""Descriptions of streams from versions without ``MARK``. Their stores are still in use."""
 _EMPTY_CONFIG = StreamConfig()
 _SHOWN_NAMES = 3
 """Names that a message lists at most. Streams of other applications can have hundreds of subjects."""

@@ -14,13 +14,12 @@ one. Three precautions protect it:
 from __future__ import annotations
 
 import contextlib
-import logging
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import DirectMessage, read_stored
-from fedbus.bus.errors import BrokerOutdatedError, MalformedEventError, PermissionDeniedError
+from fedbus.bus.errors import MalformedEventError, PermissionDeniedError
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.objects.bucket import ObjectEntry
 from fedbus.bus.objects.marking import OWN_NAME, MarkedObjects, digests_in
@@ -33,7 +32,6 @@ from fedbus.bus.schemas.subjects import EVENT_STREAM
 _UNUSED = "no event refers to it"
 _RELEASED = "its events no longer need it"
 """Reasons that are recorded with a deletion."""
-log = logging.getLogger(__name__)
 
 
 class Rule(Protocol):
@@ -75,8 +73,6 @@ class GarbageCollector:
         """Whether an object is a JSON document, by digest."""
         self._needed = MarkedObjects(objects, self._is_json)
         """The objects that are needed forever, because an event that the rule has not taken refers to them."""
-        self._may_erase = True
-        """False once the broker has denied an erasure, because it has the permissions of an earlier version."""
 
     async def expired(self, older_than_s: float, *, only_released: bool = False) -> list[ObjectEntry]:
         """Return the objects that no event needs and that were last put at least ``older_than_s`` seconds ago.
@@ -121,13 +117,8 @@ class GarbageCollector:
         # An ordinary deletion leaves the bytes in the broker's files, where nothing can address them any more. But a
         # document without an event may summarise the data of a site, which may later withdraw them. So erase its bytes
         # now.
-        if self._may_erase and reason == _UNUSED and ref_of(entry.meta).media_type == JSON_TYPE:
-            try:
-                return await bucket.delete(entry, reason, erase=True)
-            except BrokerOutdatedError as error:
-                self._may_erase = False
-                log.warning("deleted documents stay in the broker's files: %s (%s)", error.message, error.hint)
-        return await bucket.delete(entry, reason)
+        erase = reason == _UNUSED and ref_of(entry.meta).media_type == JSON_TYPE
+        return await bucket.delete(entry, reason, erase=erase)
 
     def _is_released(self, entry: ObjectEntry) -> bool:
         return self._rule is not None and ref_of(entry.meta).sha256 in self._rule.released

@@ -10,8 +10,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from pathlib import Path
 from typing import IO
 
-from nats.js.errors import NotFoundError
-
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta, ObjectEntry
@@ -106,10 +104,8 @@ class ObjectReader:
 
     async def _is_in_closed_bucket(self, name: str) -> bool:
         for bucket in self.closed_buckets:
-            # The hub of an edge may have an earlier version, which lacks the bucket.
-            with contextlib.suppress(NotFoundError):
-                if await bucket.lists(name):
-                    return True
+            if await bucket.lists(name):
+                return True
         return False
 
     async def check(self, ref: Ref | str) -> None:

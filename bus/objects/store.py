@@ -31,7 +31,7 @@ from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import CHUNK_BYTES, Bucket
 from fedbus.bus.objects.reader import CHUNKS_PER_THREAD, ObjectReader
 from fedbus.bus.process.batches import in_batches
-from fedbus.bus.schemas.buckets import BUCKETS, SHARED, stream_of
+from fedbus.bus.schemas.buckets import BUCKETS, SHARED
 from fedbus.bus.schemas.subjects import upload_name
 from fedbus.bus.schemas.values import Ref, RefWithin
 
@@ -63,8 +63,7 @@ class ObjectStore(ObjectReader):
     def __init__(
         self, connection: BrokerConnection, pipeline: Pipeline, *, stall_s: float = STALL_S, fresh_s: float = FRESH_S
     ) -> None:
-        existing = [bucket.name for bucket in BUCKETS if stream_of(bucket.name) not in connection.missing_streams]
-        buckets = [Bucket(connection, pipeline, name, stall_s=stall_s) for name in dict.fromkeys((SHARED, *existing))]
+        buckets = [Bucket(connection, pipeline, bucket.name, stall_s=stall_s) for bucket in BUCKETS]
         allowed = readable_buckets(connection.user)
         readable = [bucket for bucket in buckets if bucket.name in allowed]
         super().__init__(readable, closed=[bucket for bucket in buckets if bucket not in readable])

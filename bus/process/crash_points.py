@@ -19,11 +19,17 @@ PUBLISHER_POINTS = ("publisher.between_windows",)
 WORKER_POINTS = ("worker.buried", "worker.handled_again", "worker.noted")
 """Before a worker tells the broker to stop delivering an event that it has given up on; after it has handled such an
 event on a retry; and after it has recorded that success."""
-UPGRADE_POINTS = ("moving.copied", "objects.marked")
-"""After an object was copied to another bucket; after one was marked as deleted, while its bytes are still there."""
+MIGRATION_POINTS = (
+    "migration.checksum_replaced",
+    "migration.streams_moved",
+    "migration.streams_updated",
+    "migration.object_copied",
+    "objects.marked",
+)
+"""After each step of migrating a store. At the last, an object is marked as deleted, but its bytes are still there."""
 OUTPUT_POINTS = ("outputs.arrived",)
 """After one file of a result has got its name."""
-POINTS = (*PUBLISHER_POINTS, *WORKER_POINTS, *UPGRADE_POINTS, *OUTPUT_POINTS)
+POINTS = (*PUBLISHER_POINTS, *WORKER_POINTS, *MIGRATION_POINTS, *OUTPUT_POINTS)
 """Crash points of the bus. Applications define their own as well."""
 
 

@@ -51,11 +51,7 @@ class TokenLimits(Frozen):
 
 
 class TokenRecord(Frozen):
-    """The stored record of a join token, without its secret.
-
-    Every version skips a record with a field that it does not know. So an earlier gateway refuses a token for one run,
-    and does not take it for a token for all runs.
-    """
+    """The stored record of a join token, without its secret."""
 
     id: TokenId
     role: TokenRole

@@ -88,8 +88,7 @@ class SitePresence:
 
     async def serve(self) -> None:
         """Exchange reports with the other gateways, and publish excuses, until cancelled."""
-        # Send nothing until a site is invited. A broker with the permissions of an earlier version refuses the reports,
-        # and must still work for runs without sites.
+        # There is nothing to report until a site is invited.
         while not self._invited():  # noqa: ASYNC110
             await asyncio.sleep(SITES_EVERY_S)
         async with background(self._listen()), background(self._report()):

@@ -96,8 +96,8 @@ class Trail:
 async def read_audit_trail(bus: Bus) -> Trail:
     """Return the whole trail, and what it lacks.
 
-    Earlier versions stored no entries, so entries are also derived from the tokens and the events of runs. A stored
-    entry replaces the derived one with the same ID.
+    Entries are also derived from the tokens and the events of runs, which shows what the trail lacks. A stored entry
+    replaces the derived one with the same ID.
     """
     derived = [*_of_tokens(await bus.tokens.all()), *await _of_runs(bus, "*")]
     extent = await AuditTrail(bus.connection).extent()
@@ -111,7 +111,7 @@ async def read_audit_trail(bus: Bus) -> Trail:
     # Only versions that keep a trail name the person who starts a run.
     starts = [entry.time for entry in derived if entry.action == "started" and entry.by]
     if extent is None:
-        (trail.losses if starts else trail.limits).append("the broker has no stream for it")
+        trail.losses.append("the broker has no stream for it")
         return trail
     if unrecorded:
         is_lost = any(start < extent.created for start in starts)

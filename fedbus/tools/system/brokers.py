@@ -21,7 +21,9 @@ from fedbus.bus.broker.server import (
     embedded_server,
     find_nats_server,
 )
+from fedbus.bus.broker.store_format import STORE_FORMAT
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.folder_format import read_format
 from fedbus.bus.process.tasks import background
 
 BROKER_FOLDER = "nats"
@@ -37,6 +39,7 @@ def check_brokers(store: Path, port: int = 0, cluster: int = 1) -> None:
     A single broker, the members of a cluster and an edge's broker each have a folder, but share the other files.
     """
     find_nats_server()
+    read_format(store, STORE_FORMAT)
     for folder in (*store.glob(f"{BROKER_FOLDER}*"), store / EDGE_BROKER_FOLDER):
         asyncio.run(check_store_free(folder))
     if port:

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from fedbus.agents.runtime.connection import InstanceInfo, create_store
+from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.location import read_edge
 from fedbus.agents.runtime.settings import SiteSettings, variable
@@ -22,6 +22,7 @@ from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.payload import EDGE
 from fedbus.tools.system.brokers import EDGE_BROKER_FOLDER, keep_broker
 from fedbus.tools.system.local_system import System, gateway_environment
+from fedbus.tools.system.migration.folder import open_store
 from fedbus.tools.system.processes import supervisor
 
 AGENTS = ("labeller", "gateway")
@@ -59,6 +60,7 @@ async def running_edge(
         SettingsError: an environment variable has an invalid value.
         EdgeUnknownError: the folder has no valid ``site.json``.
         HubAddressError: ``hub`` is malformed or lacks the login.
+        LaterFormatError: a later version has written the store.
         StoreLockedError: another instance of fedbus uses the store.
         PortTakenError: another process listens on the gateway's port.
         HostUnusableError: ``host`` is not an address of this machine, and ``gateway_port`` is not 0.
@@ -70,9 +72,9 @@ async def running_edge(
     # Refuse an invalid folder before any process starts.
     read_edge(folder)
     hubs = hub_urls(hub)
-    create_store(store)
+    await open_store(store)
     # These passwords are for the edge's own broker. The agents never get the hub's password, which is part of ``hubs``.
-    passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
+    passwords = new_passwords(agreed.passwords if agreed else None)
     # FEDBUS_GATEWAY_JOIN_TOKEN is ignored here, because it may be the hub's token, which must not give access to the
     # edge's examples.
     earlier_token = agreed.join_token if agreed else ""

@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.connection import FILE_NAME, GATEWAY_FILE, HELPERS, InstanceInfo, create_store
+from fedbus.agents.runtime.connection import FILE_NAME, GATEWAY_FILE, HELPERS, InstanceInfo
 from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.network import note_own_gateway
 from fedbus.agents.runtime.settings import MetricsSettings
@@ -28,6 +28,7 @@ from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.folder_format import NUMBER_FILE
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR
@@ -36,7 +37,8 @@ from fedbus.tools.system.brokers import BROKER_FOLDER, check_brokers, running_br
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.launching import OWN, launcher
 from fedbus.tools.system.local_clients import client_commands
-from fedbus.tools.system.private_objects import upgrade_broker
+from fedbus.tools.system.migration.folder import open_store
+from fedbus.tools.system.migration.streams import open_streams
 from fedbus.tools.system.processes import Command, Supervisor, supervisor
 from fedbus.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
 
@@ -146,7 +148,7 @@ class System:
 def files_of_system(store: Path) -> list[Path]:
     """Return the files and folders that a system with one broker has created in its store."""
     folders = (BROKER_FOLDER, "spool", "data", "cache", "browsers", HELPERS)
-    names = (*folders, GATEWAY_FILE, FILE_NAME, f"{FILE_NAME}.*.new")
+    names = (*folders, NUMBER_FILE, GATEWAY_FILE, FILE_NAME, f"{FILE_NAME}.*.new")
     return [path for name in names for path in store.glob(name)]
 
 
@@ -196,20 +198,19 @@ def metrics_host() -> str:
     return MetricsSettings().host
 
 
-async def make_streams(connection: InstanceInfo, *, replicas: int | None = None, has_new_agents: bool = False) -> None:
-    """Create the broker's streams by connecting as operator. Agents may not create them, and wait until they exist.
+async def make_streams(connection: InstanceInfo, *, replicas: int | None = None) -> None:
+    """Create or migrate the broker's streams as the operator. Agents may not do that, and wait for it.
 
     Args:
         connection: how to reach the broker.
         replicas: number of brokers that store each stream. ``FEDBUS_REPLICAS`` overrides it.
-        has_new_agents: as for ``upgrade_broker``.
 
     Raises:
         BrokerUnavailableError: the broker did not answer within ``BROKER_READY_S``.
     """
     settings = connection.settings()
     settings = settings.model_copy(update={"replicas": settings.replicas or replicas})
-    await upgrade_broker(settings, wait_s=BROKER_READY_S, has_new_agents=has_new_agents)
+    await open_streams(settings, wait_s=BROKER_READY_S)
 
 
 def check_start(
@@ -272,6 +273,7 @@ async def running_system(
     Raises:
         SettingsError: an environment variable has a value that an agent cannot use.
         PackageMissingError: a trace collector is configured, but the package that sends traces is not installed.
+        LaterFormatError: a later version has written the store.
         StoreLockedError: another instance of fedbus uses the store.
         PortTakenError: another process listens on a port.
         HostUnusableError: ``host`` is not an address of this machine, and ``gateway_port`` is not 0.
@@ -283,10 +285,10 @@ async def running_system(
     check_environment()
     is_traced = check_tracing()
     names = (*agents, *(f"aggregator-{number}" for number in range(2, aggregators + 1)))
-    create_store(store)
+    await open_store(store)
     earlier_token = agreed.join_token if agreed else ""
     join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or earlier_token or secrets.token_urlsafe(16)
-    passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
+    passwords = new_passwords(agreed.passwords if agreed else None)
     edges = None if edges_port is None else (host, edges_port)
     async with (
         launcher() as children,
@@ -294,7 +296,7 @@ async def running_system(
     ):
         environment = gateway_environment(store, host, gateway_port)
         connection = InstanceInfo(nats_url=nats_url, passwords=passwords, join_token=join_token)
-        await make_streams(connection, replicas=cluster if cluster > 1 else None, has_new_agents=True)
+        await make_streams(connection, replicas=cluster if cluster > 1 else None)
         async with supervisor(children) as processes:
             system = System(connection, processes, store, logs, environment, metrics_port, names)
             # Start in reverse order: the gateway is the last of ``AGENTS``, and clients wait for it.

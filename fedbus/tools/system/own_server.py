@@ -15,6 +15,7 @@ from fedbus.bus.broker.accounts import (
     single_account,
 )
 from fedbus.bus.broker.cluster import common_config
+from fedbus.bus.broker.store_format import STORE_FORMAT
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.outputs import Output, together
 from fedbus.bus.schemas.payload import GATEWAY
@@ -27,6 +28,7 @@ NEXT_CONFIG = "separate_accounts.conf"
 before that."""
 HELPER_FILE = "helper.env"
 """File with the token of the operator's own helper."""
+_NUMBER_LINE = re.compile(r"^# fedbus format (\d+)$", re.MULTILINE)
 _CLUSTER_BLOCK = re.compile(r"^cluster: .*\n", re.MULTILINE)
 _BLOCK_NAME = re.compile(r'^"?([\w-]+)', re.MULTILINE)
 _USER_NAME = re.compile(r'\buser"?: *"?([^",\s]+)')
@@ -57,7 +59,11 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
     Raises:
         ConfigExistsError: the files exist and need no update, and ``force`` is false.
         OutputTakenError: a file is foreign or edited, and ``force`` is false.
+        LaterFormatError: a later version has written the files.
     """
+    for path in (folder / CONFIG, folder / ACCOUNT_CONFIG):
+        if path.exists() and (number := _NUMBER_LINE.search(path.read_text())):
+            STORE_FORMAT.refuse_later(int(number[1]), f"with the logins in {path}")
     config = folder / (ACCOUNT_CONFIG if account_name else CONFIG)
     earlier = config.read_text() if config.exists() else ""
     passwords = new_passwords()
@@ -86,6 +92,7 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
         }
     else:
         texts = {config: separate_accounts(passwords) + routes}
+    texts = {path: f"{text}# fedbus format {STORE_FORMAT.number}\n" for path, text in texts.items()}
     if is_update and texts[config] == earlier:
         hint = "there is nothing to do, unless you want new passwords from --force"
         raise ConfigExistsError(f"{config} exists, and is up to date", hint=hint)

@@ -17,7 +17,9 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.setting_tables import Settings, flat
+from fedbus.bus.broker.store_format import STORE_FORMAT
 from fedbus.bus.process.files import is_temporary, remove_half_written, write_atomically
+from fedbus.bus.process.folder_format import read_format
 from fedbus.bus.process.folder_locks import FolderBusyError, claimed
 from fedbus.bus.process.outputs import Output, OutputTakenError
 from fedbus.bus.process.private import private_folder
@@ -272,6 +274,7 @@ def _check_working_files(out: Path) -> None:
     state = out / STATE_FOLDER
     if state.is_file() or state.is_symlink():
         raise OutputTakenError(f"{state} exists, and a demo needs that name for a folder of its own")
+    read_format(state, STORE_FORMAT)
     own = [state / _EARLIER_DATA]
     if _unfinished_demo(out):
         # Its logs are not in the receipt yet.

@@ -24,15 +24,15 @@ from fedbus.agents.runtime.engines import choose
 from fedbus.artifacts.engines import installed_builds, repair_command
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.missing_packages import install_hint
-from fedbus.bus.broker.accounts import GLOBAL_ACCOUNT
+from fedbus.bus.broker.accounts import GLOBAL_ACCOUNT, has_global_streams
 from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.server import MEMBER_PREFIX, find_nats_server
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
-from fedbus.bus.broker.store_upgrade import has_global_streams
 from fedbus.bus.broker.stream_setup import account_of
 from fedbus.bus.broker.topology import check_topology
 from fedbus.bus.errors import BrokerOutdatedError, FedbusError, NoStreamsError, ServerTooOldError
+from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.manual import is_checkout
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.dataset import load_dataset
@@ -147,21 +147,17 @@ async def _accounts() -> list[CheckResult]:
     advice = 'see "Accounts" in docs/operate/maintenance.md'
     shared = CheckResult(name, False, "all logins share one, so a hostile login can destroy data", advice, needed=False)
     settings = BrokerDiscovery(OPERATOR).settings
-    if settings().user != OPERATOR:
-        return []
     try:
+        if settings().user != OPERATOR:
+            return []
         async with open_connection(settings, name="doctor", wait_s=BROKER_S, on_waiting=None) as link:
             account = await account_of(link)
-            missing = await check_topology(link.js, address=link.settings.shown_address)
-    except (BrokerOutdatedError, NoStreamsError) as error:
+            await check_topology(link.js, address=link.settings.shown_address)
+    except (BrokerOutdatedError, LaterFormatError, NoStreamsError) as error:
         return [CheckResult(name, False, error.message, error.hint, needed=False)]
     except FedbusError:
         return [shared] if any(map(has_global_streams, DEFAULT_STORE.glob(f"nats-{MEMBER_PREFIX}*"))) else []
-    results = [shared if account == GLOBAL_ACCOUNT else CheckResult(name, True, "each login has its own")]
-    if missing:
-        lacking = f"{', '.join(sorted(missing))} missing, so agents wait"
-        results.append(CheckResult("streams of the broker", False, lacking, "fedbus streams", needed=False))
-    return results
+    return [shared if account == GLOBAL_ACCOUNT else CheckResult(name, True, "each login has its own")]
 
 
 def _engine() -> str:

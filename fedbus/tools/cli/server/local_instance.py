@@ -27,6 +27,7 @@ from fedbus.agents.runtime.connection import (
     shared_connection,
 )
 from fedbus.agents.runtime.gateway_file import is_listening
+from fedbus.bus.broker.login_checks import outdated_error
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import OPERATOR
@@ -76,7 +77,10 @@ def env(
     """
     if role not in ROLES:
         raise typer.BadParameter(f"{role!r} is not one of {', '.join(ROLES)}")
-    variables = _find_instance(store).env(role)
+    instance = _find_instance(store)
+    if instance.passwords and role not in instance.passwords:
+        raise outdated_error(instance.nats_url)
+    variables = instance.env(role)
     if "NATS_USER" in variables and role != OPERATOR:
         # This role may not subscribe to the default inbox, so replies would never arrive there.
         variables["NATS_INBOX_PREFIX"] = inbox_prefix(role)

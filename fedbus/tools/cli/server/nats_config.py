@@ -16,8 +16,8 @@ from fedbus.data.wording import number_of
 from fedbus.tools.cli.shared.command_groups import claims
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.run_control.run_lookup import CONNECT_S
+from fedbus.tools.system.migration.streams import open_streams
 from fedbus.tools.system.own_server import ACCOUNT_CONFIG, CONFIG, HELPER_FILE, NEXT_CONFIG, write_logins
-from fedbus.tools.system.private_objects import upgrade_broker
 
 NO_FIRST_ACCOUNT = (
     "If there is no accounts block yet, do not add one to a server in use: its other applications would lose their "
@@ -89,7 +89,7 @@ def streams(
     load_settings = use_running_fedbus()
     settings = load_settings()
     settings = settings.model_copy(update={"replicas": replicas or settings.replicas})
-    stored_on = asyncio.run(upgrade_broker(settings, wait_s=CONNECT_S, has_new_agents=False))
+    stored_on = asyncio.run(open_streams(settings, wait_s=CONNECT_S))
     console.print(
         f"the streams at {settings.shown_address} are up to date, each on {number_of(stored_on, 'servers')}",
         soft_wrap=True,

@@ -27,6 +27,7 @@ from fedbus.agents.runtime.connection import (
 )
 from fedbus.agents.runtime.location import SEEN_BY_EDGES
 from fedbus.agents.runtime.settings import MetricsSettings, variable
+from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, REPLICAS
 from fedbus.bus.client import Bus
@@ -47,6 +48,7 @@ from fedbus.tools.system.brokers import BROKER_FOLDER, check_brokers
 from fedbus.tools.system.chromium import check_clients
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.local_system import System, check_start, make_streams, metrics_host, running_system
+from fedbus.tools.system.migration.folder import open_store
 from fedbus.tools.system.pruning import keep_pruning
 from fedbus.tools.system.settings import SystemSettings
 
@@ -291,10 +293,12 @@ def broker(
 async def _broker(store: Path, port: int, cluster: int) -> None:
     """Run the brokers until one exits. Their passwords come from the store, which gets new ones on its first use."""
     connection = shared_connection(store)
+    await open_store(store)
+    passwords = new_passwords(connection.passwords)
     async with embedded_cluster(
-        store / BROKER_FOLDER, choose_members(cluster), port=port, passwords=connection.passwords
+        store / BROKER_FOLDER, choose_members(cluster), port=port, passwords=passwords
     ) as servers:
-        connection = connection.model_copy(update={"nats_url": servers.url})
+        connection = connection.model_copy(update={"nats_url": servers.url, "passwords": passwords})
         connection.write(store)
         await make_streams(connection, replicas=servers.replicas)
         option = _store_option(store)

@@ -1,4 +1,4 @@
-"""Upgrade the store of an earlier version while its broker is stopped, where NATS has no request for that.
+"""Migrate the folder of a store while its broker is stopped, where NATS has no request for that.
 
 nats-server keeps a stream in ``jetstream/ACCOUNT/streams/STREAM``. There, ``meta.inf`` has its settings as JSON, and
 ``meta.sum`` their checksum. No message is touched.
@@ -6,28 +6,54 @@ nats-server keeps a stream in ``jetstream/ACCOUNT/streams/STREAM``. There, ``met
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import json
 import logging
 from pathlib import Path
 
-from fedbus.bus.broker.accounts import GLOBAL_ACCOUNT, STREAM_ACCOUNT
-from fedbus.bus.broker.highway_hash import highway_hash
-from fedbus.bus.broker.topology import is_ours_on_disk
+from nats.js.api import StreamConfig
+
+from fedbus.agents.runtime.connection import create_store
+from fedbus.bus.broker.accounts import GLOBAL_ACCOUNT, STREAM_ACCOUNT, has_global_streams
+from fedbus.bus.broker.server import locked_store
+from fedbus.bus.broker.store_format import STORE_FORMAT, is_ours
+from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.files import replacing
+from fedbus.bus.process.folder_format import migrate_folder, read_format
 from fedbus.bus.schemas.subjects import EVENT_STREAM
+from fedbus.tools.system.brokers import BROKER_FOLDER
+from fedbus.tools.system.migration.highway_hash import highway_hash
 
 _DENIED = b'"deny_delete":true'
 _ALLOWED = b'"deny_delete":false'
 log = logging.getLogger(__name__)
 
 
-def has_global_streams(store: Path) -> bool:
-    """Return whether a store has its streams in the account that all logins of earlier versions shared."""
-    return (store / "jetstream" / GLOBAL_ACCOUNT / "streams").is_dir()
+async def open_store(store: Path) -> None:
+    """Create the folder of a store, or bring it to today's format.
+
+    Raises:
+        LaterFormatError: a later version has written it.
+        StoreLockedError, OutputTakenError: as ``locked_store``.
+    """
+    is_current = read_format(store, STORE_FORMAT) == STORE_FORMAT.number
+    create_store(store)
+    if is_current:
+        return
+    broker = store / BROKER_FOLDER
+    async with locked_store(broker) if broker.exists() else contextlib.nullcontext():
+        migrate_folder(store, STORE_FORMAT, _migrate)
 
 
-def move_streams(store: Path) -> None:
+def _migrate(store: Path) -> None:
+    """Edit the files of a single broker. That cannot work in a cluster, whose replicated log has the settings."""
+    _allow_deletions(store / BROKER_FOLDER)
+    _move_streams(store / BROKER_FOLDER)
+    crash_point("migration.streams_moved")
+
+
+def _move_streams(store: Path) -> None:
     """Give the streams of a single server to their own account. One atomic step does that, so a kill does no harm."""
     old, new = store / "jetstream" / GLOBAL_ACCOUNT, store / "jetstream" / STREAM_ACCOUNT
     if not has_global_streams(store):
@@ -39,7 +65,7 @@ def move_streams(store: Path) -> None:
     log.warning("upgraded the store of an earlier version: each login now has its own account")
 
 
-def allow_deletions(store: Path) -> None:
+def _allow_deletions(store: Path) -> None:
     """Turn off ``deny_delete`` of a single server's event stream. After a crash, the next call completes it."""
     for checksum in store.glob(f"jetstream/*/streams/{EVENT_STREAM}/meta.sum"):
         settings = checksum.with_name("meta.inf")
@@ -49,14 +75,20 @@ def allow_deletions(store: Path) -> None:
         # means damage or an unknown format. Then the files stay as they are.
         is_understood = checksum.read_bytes() in (_checksum(before), _checksum(after))
         # Another application may have a stream of the same name, which must not be changed.
-        if after != before and is_understood and is_ours_on_disk(json.loads(before)):
+        if after != before and is_understood and _is_ours(before):
             _replace(checksum, _checksum(after))
+            crash_point("migration.checksum_replaced")
             _replace(settings, after)
             log.warning(
                 "upgraded the store of an earlier version: turned deny_delete off in %s, so that runs can be deleted; "
                 "no event has changed",
                 settings,
             )
+
+
+def _is_ours(settings: bytes) -> bool:
+    fields = json.loads(settings)
+    return is_ours(StreamConfig(**{name: fields.get(name) for name in ("name", "description", "metadata")}))
 
 
 def _checksum(settings: bytes) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import math
 import time
@@ -14,18 +15,17 @@ from fedbus.agents.core.schemas import events
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.storage import bucket_of_models, bucket_of_server_state, bucket_of_updates
-from fedbus.bus.broker.login_checks import is_agent
-from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.broker.stream_setup import update_streams
+from fedbus.bus.broker.direct_get import is_broker_reply
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import stored_events
-from fedbus.bus.objects.moving import move_object, moved_through, note_moved
 from fedbus.bus.objects.reader import ref_of
+from fedbus.bus.objects.store import ObjectStore
+from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.throttled_log import REMIND_S
 from fedbus.bus.schemas.buckets import HELD_OUT, SHARED, SITE_RESULTS, UPDATES
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.subjects import events_of_type, filter_of
+from fedbus.bus.schemas.subjects import DELETION_STREAM, deletion_subject, events_of_type, filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.run_control.deletion.strays import is_summary
 
@@ -51,62 +51,27 @@ class _Moves:
             self.buckets |= dict.fromkeys(digests, bucket)
 
 
-async def upgrade_broker(settings: BusSettings, *, wait_s: float, has_new_agents: bool) -> int:
-    """Create or update the streams, move the objects, and return the number of servers that store each stream.
-
-    Args:
-        has_new_agents: whether all agents are known to have this version. Earlier ones would not find a moved object.
-
-    Raises:
-        FedbusError: as ``update_streams``.
-    """
-    stored_on = await update_streams(settings, wait_s=wait_s)
-    if not is_agent(settings.user):
-        async with Bus.connect(settings, name="upgrade", wait_s=wait_s) as bus:
-            if waiting := await move_private_objects(bus, of_open_runs=has_new_agents):
-                log.warning(
-                    "every login can still read the private objects of these unfinished runs: %s; run `fedbus streams` "
-                    "when they have ended",
-                    ", ".join(waiting),
-                )
-    return stored_on
-
-
-async def move_private_objects(bus: Bus, *, of_open_runs: bool) -> list[str]:
-    """Move what the runs since the last call have in the shared bucket. Safe to interrupt and to repeat.
-
-    Returns:
-        The unfinished runs that keep such objects in the shared bucket.
-    """
-    earlier = await moved_through(bus.connection)
-    done = earlier or 0
+async def move_private_objects(bus: Bus) -> None:
+    """Move the private objects out of the bucket that every login reads. Safe to interrupt and to repeat."""
+    moved_through = await _moved_through(bus)
     moves = _Moves()
-    waiting = []
-    starts = [stored async for stored in stored_events(bus, filter_of(events.RunStarted), after=done)]
+    starts = [stored async for stored in stored_events(bus, filter_of(events.RunStarted), after=moved_through or 0)]
     for stored in starts:
-        started = stored.event.data
-        assert isinstance(started, events.RunStarted)
-        objects = [pair async for pair in _objects_of(bus, started)]
-        may_move = of_open_runs or await bus.find(filter_of(events.RunFinished, run=started.run)) is not None
-        if not may_move and await _has_any_to_move(bus, objects):
-            waiting.append(started.run)
-        for ref, bucket in objects:
-            moves.add(ref, bucket if may_move else SHARED)
-        if not waiting:
-            done = stored.sequence
-    if earlier is None:
+        assert isinstance(stored.event.data, events.RunStarted)
+        async for ref, bucket in _objects_of(bus, stored.event.data):
+            moves.add(ref, bucket)
+    if moved_through is None:
         await _add_summaries(bus, moves)
     await _move(bus, moves)
-    if done != earlier:
-        await note_moved(bus.connection, done)
-    return waiting
 
 
-async def _has_any_to_move(bus: Bus, objects: list[tuple[Ref | None, str]]) -> bool:
-    for ref, bucket in objects:
-        if ref and bucket != SHARED and await bus.objects.bucket.newest_entry(ref.name):
-            return True
-    return False
+async def _moved_through(bus: Bus) -> int | None:
+    """Return the sequence up to which the last versions without a number have noted that they did this work."""
+    note = await bus.connection.last_message(DELETION_STREAM, deletion_subject("moved"))
+    if note is not None and not is_broker_reply(note):
+        with contextlib.suppress(ValueError):
+            return int(note.data or b"")
+    return None
 
 
 async def _objects_of(bus: Bus, started: events.RunStarted) -> AsyncIterator[tuple[Ref | None, str]]:
@@ -157,7 +122,24 @@ async def _move(bus: Bus, moves: _Moves) -> None:
     digests = [digest for digest in moves.buckets if digest not in moves.staying]
     reported_at = -math.inf
     for number, digest in enumerate(digests):
-        has_moved = await move_object(bus.objects, digest, moves.buckets[digest])
+        has_moved = await _move_object(bus.objects, digest, moves.buckets[digest])
         if has_moved and time.monotonic() - reported_at >= REMIND_S:
             log.warning("moving the private objects of an earlier version: %d of %d", number + 1, len(digests))
             reported_at = time.monotonic()
+
+
+async def _move_object(objects: ObjectStore, digest: str, bucket: str) -> bool:
+    """Copy an object to ``bucket``, and only then erase it from the shared one. Return false if it is not there."""
+    # Not `find`: it misses an object whose erasure was interrupted.
+    entry = await objects.bucket.newest_entry(f"sha256-{digest}")
+    if entry is None:
+        return False
+    ref = ref_of(entry.meta)
+    try:
+        async with objects.local(ref) as content:
+            await objects.put(content, media_type=ref.media_type, bucket=bucket)
+    except (ObjectMissingError, ObjectCorruptError) as error:
+        log.warning("a damaged object stays where every login can read it: %s", error.message)
+        return False
+    crash_point("migration.object_copied")
+    return await objects.bucket.delete(entry, f"it has moved to the bucket {bucket}", erase=True)
