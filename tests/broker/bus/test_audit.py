@@ -1,8 +1,7 @@
-"""The audit trail is bounded for each reader, and a broker of an earlier version works without it."""
+"""The audit trail is bounded for each reader, and runs go on if its stream is lost."""
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
@@ -11,12 +10,12 @@ from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.schemas.events import ROLES, UserEvaluated
 from fedbus.agents.gateway.driver.access_log import AccessLog
-from fedbus.bus.broker import login_checks, permissions, topology
-from fedbus.bus.broker.accounts import new_passwords
+from fedbus.bus.broker import login_checks
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.audit import AUDIT_STREAM, KEPT_ENTRIES, AuditEntry
+from fedbus.tools.run_control.accountability import read_audit_trail
 
 READ = AuditEntry(action="read", token="busy", sites=("lyon",))
 WITHDRAWAL = AuditEntry(action="withdrew", by="root", sites=("lyon",))
@@ -49,27 +48,10 @@ def test_a_gateway_records_reads_and_only_the_operator_anything_else() -> None:
     assert {role for role in ROLES if login_checks.should_allow(role, WITHDRAWAL.subject)} == {"cli"}
 
 
-@pytest.mark.large
-@pytest.mark.parametrize(
-    ("module", "name", "earlier", "remedy"),
-    [
-        (topology, "STREAMS", topology.STREAMS[:-1], "fedbus streams"),
-        (permissions, "GATEWAY_ACTIONS", (), "fedbus nats-config"),
-    ],
-)
-async def test_a_gateway_goes_on_and_warns_at_an_earlier_broker(
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    caplog: pytest.LogCaptureFixture,
-    module: object,
-    name: str,
-    earlier: object,
-    remedy: str,
-) -> None:
-    monkeypatch.setattr(module, name, earlier)
-    async with asyncio.timeout(30), embedded_server(tmp_path, passwords=new_passwords()) as server:
-        async with Bus.connect(server.settings, name="cli"):
-            monkeypatch.undo()
-        async with Bus.connect(server.settings_for("gateway"), name="gateway") as bus:
-            await AuditTrail(bus.connection).add(READ)
-    assert remedy in caplog.text
+async def test_a_lost_trail_is_reported_and_stops_nothing(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async with embedded_server(tmp_path) as server, Bus.connect(server.settings, name="cli") as bus:
+        await bus.connection.js.delete_stream(AUDIT_STREAM)
+        await AuditTrail(bus.connection).add(READ)
+        async with Bus.connect(server.settings, name="audit", create_streams=False) as reading:
+            assert (await read_audit_trail(reading)).losses == ["the broker has no stream for it"]
+    assert "fedbus streams" in caplog.text

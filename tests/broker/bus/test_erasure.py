@@ -87,24 +87,24 @@ async def test_a_kept_event_can_lose_one_of_its_objects(tmp_path: Path) -> None:
         assert secret not in on_disk(tmp_path)
 
 
-async def test_an_earlier_store_is_upgraded_and_readers_tell_erased_events_from_lost_ones(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_an_event_stream_that_forbids_deletions_is_reported(tmp_path: Path) -> None:
     async with started(tmp_path) as bus:
-        runs = ("kept", "gone", "lost", "gone", "kept")
-        await bus.publish_many(RoundStarted(run=run, round=number) for number, run in enumerate(runs))
         config = (await bus.connection.stream_info(EVENT_STREAM)).config
         await bus.connection.js.update_stream(replace(config, deny_delete=True))
         with pytest.raises(ErasureRefusedError):
             await check_erasable(bus.connection)
+
+
+async def test_readers_tell_erased_events_from_lost_ones(tmp_path: Path) -> None:
     async with started(tmp_path) as bus:
+        runs = ("kept", "gone", "lost", "gone", "kept")
+        await bus.publish_many(RoundStarted(run=run, round=number) for number, run in enumerate(runs))
         await erase(bus)
         await bus.connection.js.delete_msg(EVENT_STREAM, 3)
     for subjects in (EVENTS, "ev.kept.>"):
         async with started(tmp_path) as bus:
             assert [stored.sequence async for stored in stored_events(bus, subjects)] == [1, 5]
             assert bus.unreadable == (3,)
-    assert caplog.text.count("upgraded the store") == 1
 
 
 async def test_garbage_collection_leaves_no_summary_on_the_disk(tmp_path: Path) -> None:

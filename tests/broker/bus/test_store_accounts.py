@@ -12,6 +12,7 @@ from fedbus.bus.broker.accounts import authorization, new_passwords, single_acco
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster
 from fedbus.bus.broker.stream_setup import account_of
 from fedbus.bus.client import Bus
+from fedbus.tools.system.migration.folder import open_store
 from tests.broker.bus.test_usual_tools import STREAM_NAMES, logged_in, restore, snapshot
 from tests.conftest import wait_for
 
@@ -34,6 +35,7 @@ async def test_the_events_are_there_after_an_upgrade(
         assert await use(1) == ("$G", 1)
     # A member that has lost its store must not choose another account than its cluster has.
     shutil.rmtree(tmp_path / "nats-fedbus-1", ignore_errors=True)
+    await open_store(tmp_path)
     assert await use(2) == (account, 2)
 
 

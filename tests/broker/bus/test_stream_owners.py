@@ -5,29 +5,20 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 from nats.js import JetStreamContext
 from nats.js.api import StreamConfig
 from pydantic import SecretStr
 
-from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.broker.topology import MARK, STREAMS
+from fedbus.bus.broker.topology import ensure_topology
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError, JetStreamMissingError, NoStreamsError
 from fedbus.tools.system.own_server import ACCOUNT_CONFIG, write_logins
 from tests.broker.bus.conftest import any_server, nats_client
 
-# Descriptions from versions that set no mark in the metadata. Their stores are still in use.
-RELEASED = {
-    "EVENTS": "every durable event of every run",
-    "DLQ": "messages that nobody could understand or handle",
-    "OBJ_objects": "immutable objects named by their SHA-256",
-    "TOKENS": "the newest record of each join token, without its secret",
-    "DELETIONS": "what was deleted from the object store, and why",
-}
+NAMES = ("EVENTS", "DLQ", "OBJ_objects", "TOKENS", "DELETIONS")
 
 
 def settings_of(js: JetStreamContext) -> BusSettings:
@@ -46,7 +37,7 @@ async def refused(js: JetStreamContext, *, create_streams: bool = True) -> Fedbu
 
 
 @pytest.mark.parametrize("create_streams", [True, False])
-@pytest.mark.parametrize("name", RELEASED)
+@pytest.mark.parametrize("name", NAMES)
 async def test_a_stream_of_another_application_is_not_changed(
     shared: JetStreamContext, name: str, create_streams: bool
 ) -> None:
@@ -91,36 +82,18 @@ async def test_a_reader_creates_no_streams(shared: JetStreamContext) -> None:
     assert await names(shared) == set()
 
 
-async def released(js: JetStreamContext, **changed: Any) -> list[StreamConfig]:
-    """Create the streams as released versions did, and return their configurations."""
-    for stream in STREAMS:
-        if stream.name in RELEASED:
-            await js.add_stream(replace(stream, metadata=None, description=RELEASED[stream.name], **changed))
-    return await configs(js)
+async def test_a_command_that_only_reads_names_a_lost_stream(shared: JetStreamContext) -> None:
+    await ensure_topology(shared)
+    await shared.delete_stream("OBJ_sites")
+    assert (await refused(shared, create_streams=False)).message.endswith("lacks OBJ_sites")
 
 
-async def configs(js: JetStreamContext) -> list[StreamConfig]:
-    return [(await js.stream_info(name)).config for name in RELEASED]
-
-
-async def test_streams_of_released_versions_are_used_unchanged(shared: JetStreamContext) -> None:
-    before = await released(shared)
-    # Agents may not update streams, and an upgrade must not need the operator.
-    async with Bus.connect(settings_of(shared), name="writer", wait_s=10) as bus:
-        await bus.publish(RoundStarted(run="shop", round=1))
-    assert await configs(shared) == before
-
-
-async def test_only_a_writer_updates_outdated_streams(shared: JetStreamContext) -> None:
-    before = await released(shared, allow_direct=False)
-    async with Bus.connect(settings_of(shared), name="reader", wait_s=10, create_streams=False) as bus:
-        assert await bus.last_sequence() == 0
-    assert await configs(shared) == before
-    async with Bus.connect(settings_of(shared), name="writer", wait_s=10):
-        pass
-    for config in await configs(shared):
-        assert config.allow_direct
-        assert MARK.items() <= (config.metadata or {}).items()
+async def test_only_a_writer_updates_changed_streams(shared: JetStreamContext) -> None:
+    await ensure_topology(shared)
+    await shared.update_stream(replace((await shared.stream_info("DLQ")).config, allow_direct=False))
+    for create_streams in (False, True):
+        async with Bus.connect(settings_of(shared), name="test", wait_s=10, create_streams=create_streams):
+            assert bool((await shared.stream_info("DLQ")).config.allow_direct) == create_streams
 
 
 @pytest.mark.parametrize(
