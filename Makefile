@@ -117,7 +117,7 @@ test-docs: setup-dev  ## Run the commands and programs of each page of the manua
 test-large: setup-dev  ## Run further whole runs, and the comparisons of models and engines with torch.
 	@$(call pytest_of,large)
 
-test-upgrade: setup-dev  ## Install each released version with pip, leave runs and logins behind, and upgrade it.
+test-upgrade: setup-dev  ## Open the stores of earlier versions, and upgrade the last release during a run.
 	@$(call pytest_of,upgrade)
 
 test-versions: $(VENV)/bin/uv  ## Run quick tests with the oldest allowed packages, and with the newest.

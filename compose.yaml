@@ -181,8 +181,7 @@ services:
   helper:
     <<: *fedbus
     command: ["fedbus.tools.cli", "helper", "--name", "own", "--folder", "/var/lib/fedbus/own"]
-    # Logins of earlier versions lack this file. Everything else starts without it.
-    env_file: [{ path: .fedbus/logins/helper.env, required: false }]
+    env_file: .fedbus/logins/helper.env
     networks: ["page"]
     depends_on:
       gateway: { condition: service_healthy }

@@ -8,6 +8,10 @@ PACKAGES="$PACKAGES fonts-noto-color-emoji fonts-symbola ruby-gemojione"
 PACKAGES="$PACKAGES runc strace systemd tini tuxpaint-stamps-default wine wine64 zsh"
 if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     apt-get update -q >/dev/null
+    # The live upgrade runs the last release with the Python that it had, and fails without it.
+    if apt-cache show python3.11 >/dev/null 2>&1; then
+        PACKAGES="$PACKAGES python3.11"
+    fi
     # At run level 1, Debian does not start the servers that it installs.
     # shellcheck disable=SC2086 - a list of words
     RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive \

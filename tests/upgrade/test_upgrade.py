@@ -68,7 +68,7 @@ async def test_a_run_of_the_last_release_goes_on_after_the_upgrade(
     await up.says("Start a run", within_s=120)
     assert read_connection(shell.folder / ".fedbus").passwords == before.passwords
     os.killpg(old_client.process.pid, signal.SIGCONT)
-    await old_client.says("upgrade", within_s=120)
+    await old_client.says("this client must upgrade fedbus", within_s=120)
     assert "running" in await new.run(shell, "run list")
 
     await new.start(shell, "client", "--native", "1")

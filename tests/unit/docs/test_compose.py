@@ -153,7 +153,7 @@ def test_services_of_the_cluster_are_copies_with_their_own_volumes() -> None:
 def test_compose_reads_the_logins_that_nats_config_writes(tmp_path: Path) -> None:
     write_logins(tmp_path)
     files = [service["env_file"] for service in SERVICES.values() if "env_file" in service]
-    read = [Path(file if isinstance(file, str) else file[0]["path"]).name for file in files]
+    read = [Path(file).name for file in files]
     read += [Path(entry["source"]).name for entry in SERVICES["nats"]["volumes"] if LOGINS in str(entry)]
     # Edge sites run on other machines.
     assert set(read) == set(names_in(tmp_path)) - {f"{EDGE}.env", "reader.env"}
