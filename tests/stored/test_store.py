@@ -32,10 +32,10 @@ from tests.stored.unpacking import unpack_sample
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
 LAST_MODELS = {
-    "6a2ee15": "@6a2ee15",
-    "819cc67": "@819cc67",
-    "9026a199": "@9026a199",
-    "b24d00ce7": "@b24d00ce7",
+    "6a2ee15": "a27836c6c489cdf3e194ce5829a52a1fcd2d6f8d66b5813e0fe2644507690304",
+    "819cc67": "0c96d8dcefae6d59a8c01dbb18c76cb6f8cb2dbb0bc2e5de29df79949431ac09",
+    "9026a199": "a8829637c80ab25edfb0cf161e90de6b98d1e8e7cb627d54f0d6b816f4e6fc12",
+    "b24d00ce7": "a8829637c80ab25edfb0cf161e90de6b98d1e8e7cb627d54f0d6b816f4e6fc12",
 }
 """The digest that each commit has recorded for the model of its run ``done``."""
 KILLS = {
@@ -186,7 +186,9 @@ async def test_an_own_server_gets_separate_accounts_as_the_manual_says(shell: Sh
     (shell.folder / "data/jetstream/$G").rename(shell.folder / "data/jetstream/FEDBUS")
     operator = await restart()
     for role in AGENTS:
-        await shell.start("agent", role, **operator | logins[role], FEDBUS_GATEWAY_PORT="0", FEDBUS_GATEWAY_URL_FILE="url")
+        await shell.start(
+            "agent", role, **operator | logins[role], FEDBUS_GATEWAY_PORT="0", FEDBUS_GATEWAY_URL_FILE="url"
+        )
     await wait_for((shell.folder / "url").exists, within_s=60)
     await shell.start("client", "--native", "1", "--gateway", (shell.folder / "url").read_text().strip())
     assert "completed" in await shell.run("watch", "open", **operator)

@@ -11,6 +11,7 @@ from nats.js import JetStreamContext
 from nats.js.api import StreamConfig
 from pydantic import SecretStr
 
+from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import ensure_topology
 from fedbus.bus.client import Bus
