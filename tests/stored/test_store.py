@@ -16,6 +16,7 @@ import fedbus
 from fedbus.agents.core.schemas.events import ROLES, ModelPublished, UpdateSubmitted, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.connection import read_connection
+from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.broker.erasure import check_erasable
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import stored_events
@@ -27,7 +28,6 @@ from fedbus.tools.system import AGENTS
 from tests.commands.conftest import Shell
 from tests.commands.conftest import shell as shell
 from tests.commands.test_streams import login, start_broker
-from tests.conftest import wait_for
 from tests.stored.unpacking import unpack_sample
 
 pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
@@ -185,11 +185,10 @@ async def test_an_own_server_gets_separate_accounts_as_the_manual_says(shell: Sh
     await shell.close()
     (shell.folder / "data/jetstream/$G").rename(shell.folder / "data/jetstream/FEDBUS")
     operator = await restart()
+    (port,) = free_ports(1)
+    gateway = {"FEDBUS_GATEWAY_PORT": str(port), "FEDBUS_GATEWAY_JOIN_TOKEN": "sample-join-token"}
     for role in AGENTS:
-        await shell.start(
-            "agent", role, **operator | logins[role], FEDBUS_GATEWAY_PORT="0", FEDBUS_GATEWAY_URL_FILE="url"
-        )
-    await wait_for((shell.folder / "url").exists, within_s=60)
-    await shell.start("client", "--native", "1", "--gateway", (shell.folder / "url").read_text().strip())
+        await shell.start("agent", role, **operator | logins[role], **gateway)
+    await shell.start("client", "--native", "1", "--gateway", f"http://127.0.0.1:{port}", **gateway)
     assert "completed" in await shell.run("watch", "open", **operator)
     await shell.run("verify", "open", **operator)
