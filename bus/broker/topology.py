@@ -268,7 +268,7 @@ def _merged(present: StreamConfig, wanted: StreamConfig) -> StreamConfig:
 
 
 def _differs(merged: StreamConfig, present: StreamConfig) -> bool:
-    """Return whether a stream must be updated. Another description is no reason to make agents wait for that."""
+    """Return whether a stream must be updated. A changed description alone does not need an update."""
     return replace(merged, description=present.description) != present
 
 

@@ -15,7 +15,6 @@ import pandas as pd
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.bus.schemas.envelope import parse_event
 from tests.commands.conftest import Running, Shell
-from tests.upgrade.releases import TODAY, Version
 
 STUDY = """
 import pathlib, time
@@ -92,15 +91,12 @@ class Federation:
         self.url = lines[0][0]
         self.tokens |= {name: token for name, (_, token) in zip(names, lines, strict=True)}
 
-    async def join(
-        self, name: str, *options: str, asks: bool = False, url: str = "", version: Version = TODAY
-    ) -> Running:
+    async def join(self, name: str, *options: str, asks: bool = False, url: str = "") -> Running:
         """Start a site that needs no approvals. With ``asks``, it has the default, and so needs them."""
-        # The released versions do not ask by default, and the first of them has no such option.
-        if not asks and version is TODAY:
+        if not asks:
             options = ("--no-ask", *options)
         words = ("--token", self.tokens[name], "--data", f"{name}.csv", "-o", name, *options)
-        self.sites[name] = await version.start(self.shell, "site", "join", url or self.url, *words)
+        self.sites[name] = await self.shell.start("site", "join", url or self.url, *words)
         await self.sites[name].says("is connected")
         return self.sites[name]
 

@@ -9,19 +9,18 @@ from pathlib import Path
 
 import pytest
 
+from tests.commands.conftest import ROOT
 from tests.conftest import BuiltOnce
 from tests.support.pypi import install_from_pypi
-from tests.upgrade.releases import Version, source_of, unpack
+from tests.upgrade.releases import Version
 
 PYTHON_OF_RELEASES = "3.11"
-WITHOUT_WHEEL = "6a2ee15"
-"""The wheel of this commit lacks the data files, so users installed it from a checkout, as its `make demo` did."""
-BUILD_INPUTS = ("release", "docs", "CHANGELOG.md", "SECURITY.md")
-"""Paths that the setup.py of later releases reads, besides the packages."""
 
 
 def installed(commit: str, built_once: BuiltOnce) -> Version:
-    """Return the commit with its own Python and its pinned dependencies. Skip the test if that Python is missing."""
+    """Return the commit with its own Python and its pinned dependencies. Skip the test only outside a repository."""
+    if not (ROOT / ".git").exists():
+        pytest.skip(f"{commit} is only in a clone of the repository")
     folder = built_once(f"installed-{commit}", lambda folder: _install_commit(commit, folder))
     return Version(folder / "venv/bin/python")
 
@@ -29,13 +28,21 @@ def installed(commit: str, built_once: BuiltOnce) -> Version:
 def _install_commit(commit: str, folder: Path) -> None:
     find = [sys.executable, "-m", "uv", "python", "find", "--no-project", PYTHON_OF_RELEASES]
     python = subprocess.run(find, capture_output=True, text=True).stdout.strip()
-    if not python:
-        pytest.skip(f"{commit} needs Python {PYTHON_OF_RELEASES}")
+    assert python, f"{commit} needs Python {PYTHON_OF_RELEASES}: run .ci/programs.sh, or uv python install it"
     subprocess.run([python, "-m", "venv", "--without-pip", folder / "venv"], check=True)
-    source = source_of(commit, folder / "source")
-    unpack(commit, source, "README.md", *BUILD_INPUTS)
-    editable = ("-e",) if commit == WITHOUT_WHEEL else ()
-    install_from_pypi(folder / "venv/bin/python", "-c", source / "constraints.txt", *editable, source)
+    source = folder / "source"
+    _write_source(commit, source)
+    install_from_pypi(folder / "venv/bin/python", "-c", source / "constraints.txt", source)
+
+
+def _write_source(commit: str, folder: Path) -> None:
+    """Write the commit's files into a new folder, with an empty web page."""
+    packed = subprocess.run(["git", "archive", commit, ":!browser_client", ":!tests"], cwd=ROOT, capture_output=True)
+    assert packed.returncode == 0, f"this checkout lacks the history: git fetch --unshallow brings {commit}"
+    page = folder / "browser_client/dist/index.html"
+    page.parent.mkdir(parents=True)
+    page.write_text("<!doctype html><title>an earlier page</title>")
+    subprocess.run(["tar", "-x", "-C", folder], input=packed.stdout, check=True)
 
 
 def installed_wheel(wheel: Path, folder: Path) -> Version:

@@ -34,7 +34,6 @@ HERE = Path(__file__).parent
 WITH_FEDBUS, WITH_TORCH = "with_fedbus", "with_torch"
 """The modules of this package that import what the forks of a server have."""
 SERVER = f"import sys; sys.path.append({str(HERE.parents[1])!r}); from tests.warm_python.server import main; main()"
-"""The checkout is last on the import path, so the server runs another version of fedbus if its Python finds one."""
 _FOLDER = "WARM_PYTHON_FOLDER"
 _server_environment: dict[str, str] = {}
 
@@ -116,17 +115,12 @@ def prepare() -> None:
 def of_checkout(imports: str = "") -> WarmPython:
     """Return the server with these imports. By default, they are those that the test has chosen, or else fedbus's."""
     imports = imports or Path(os.environ.get("WARM_PYTHON", WITH_FEDBUS)).name
-    return _started(imports, imports, sys.executable, {})
+    return _started(imports)
 
 
-def of_version(name: str, python: Path, variables: Mapping[str, str]) -> WarmPython:
-    """Return the server of this name, which has imported the fedbus that this Python finds with these variables."""
-    return _started(name, WITH_FEDBUS, python, variables)
-
-
-def _started(name: str, imports: str, python: str | Path, variables: Mapping[str, str]) -> WarmPython:
+def _started(imports: str) -> WarmPython:
     """Start a server, unless it runs. It ends with pytest's first process, and accepts programs while it imports."""
-    path = Path(_server_environment[_FOLDER]) / name
+    path = Path(_server_environment[_FOLDER]) / imports
     owner = path.parent.name.split("-")[1]
     with path.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -136,9 +130,9 @@ def _started(name: str, imports: str, python: str | Path, variables: Mapping[str
             listener.bind(str(path))
             listener.listen()
             subprocess.run(
-                [python, "-P", "-c", SERVER, f"{__name__}.{imports}", owner],
+                [sys.executable, "-P", "-c", SERVER, f"{__name__}.{imports}", owner],
                 cwd=HERE,
-                env=_server_environment | dict(variables),
+                env=_server_environment,
                 stdin=listener.fileno(),
                 stdout=log,
                 stderr=log,

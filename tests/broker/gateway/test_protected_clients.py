@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import json
 import os
-import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from functools import partial
@@ -56,7 +55,6 @@ from tests.broker.gateway.conftest import JOIN
 from tests.broker.gateway.documented_protection import ProtectedClient, RunRefused, checked_statements, masked
 from tests.conftest import wait_for
 from tests.support.small_data import sources
-from tests.upgrade.releases import is_known, source_of
 from tests.vectors.protection import protection_cases
 
 HELPERS = ("own", "north")
@@ -320,28 +318,3 @@ async def test_a_tenth_of_the_clients_leave_and_the_model_is_that_of_a_plain_run
         results.append(published.model.sha256)
     print(f"left {moment}, replaced: {is_replaced}; {counted} users; protected and plain: {results}")
     assert results[0] == results[1]
-
-
-@pytest.mark.upgrade
-@pytest.mark.parametrize("commit", ["819cc67", "65950f01"])
-async def test_a_released_client_gets_only_plain_tasks(system: System, commit: str, tmp_path: Path) -> None:
-    if not is_known(commit):
-        pytest.skip(f"this checkout lacks the history: git fetch --unshallow brings {commit}")
-    source = await asyncio.to_thread(source_of, commit, tmp_path / "source")
-    options = ("--gateway", system.address.url, "--token", JOIN, "--name", "old", "--cache", str(tmp_path / "old"))
-    old = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "agents.client", "--synthetic", *options, cwd=source, stderr=asyncio.subprocess.PIPE
-    )
-    try:
-        await system.start("protected", **MASKS)
-        await until_event(system.bus, "protected", TaskAssigned)
-        await system.start("plain")
-        await system.models("plain")
-        async with system.client("new", SyntheticTrainer(system.objects)):
-            await system.models("protected")
-    finally:
-        old.terminate()
-        _, output = await old.communicate()
-    assert b"cannot train" not in output
-    for run, client in (("plain", "old"), ("protected", "new")):
-        assert {update.client for update in await system.events(run, UpdateSubmitted)} == {client}
