@@ -21,7 +21,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.cli.demo.demo import demo
 from fedbus.tools.cli.main import TyperError
-from fedbus.tools.cli.shared.command_groups import AliasCommand
+from fedbus.tools.cli.shared.command_groups import FedbusCommand
 
 _VARIABLES = {"--data": "PHOTOS", "--classes": "CLASSES", "--labeller": "LABELLER", "--users": "USERS"}
 _HINT = f"make scenario takes {', '.join(_VARIABLES.values())}, and in ARGS the options of fedbus demo --help"
@@ -47,7 +47,7 @@ def _words(values: Mapping[str, object]) -> list[str]:
 def demo_options(words: list[str]) -> dict[str, Any]:
     """Return the arguments that the demo's own parser makes of these words. Exit if they ask for help."""
     app = typer.Typer(add_completion=False)
-    app.command(cls=AliasCommand)(wraps(demo)(lambda **options: options))
+    app.command(cls=FedbusCommand)(wraps(demo)(lambda **options: options))
     options = get_command(app)(words, prog_name="fedbus demo", standalone_mode=False)
     if not isinstance(options, dict):
         sys.exit(options)

@@ -98,7 +98,8 @@ class FedbusGroup(TyperGroup):
         """Print each command with its first sentence, below its heading."""
         sections: dict[str, list[tuple[str, str]]] = {}
         for name in self.list_commands(ctx):
-            if not (command := self.get_command(ctx, name)).hidden:
+            command: Any = self.get_command(ctx, name)
+            if not command.hidden:
                 heading = command.rich_help_panel if isinstance(command.rich_help_panel, str) else "Commands"
                 sections.setdefault(heading, []).append((name, first_sentence(command.help or "")))
         options = {"Options": [option_row(option, ctx) for option in self.params]} if self.params else {}
