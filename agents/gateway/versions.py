@@ -77,7 +77,7 @@ class VersionCheck:
             )
         line = await self._pip_line(host, "[tables]" if party == "site" else "")
         return (
-            f"Its invitation and its folder stay valid. In a new environment with {_PYTHON}, run {line}: "
+            f"Its token and its folder stay valid. In a new environment with {_PYTHON}, run {line}: "
             "see docs/sites/join.md#upgrade"
         )
 
