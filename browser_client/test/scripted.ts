@@ -41,7 +41,7 @@ export class ScriptedServer {
   /** Return an administrator's dashboard, which polls nothing by itself. */
   dashboard(): Model {
     const model = newModel(this.api);
-    model.me = { role: 'admin', run: null, only: null, steers: true, rights: ['administration'] };
+    model.me = { role: 'admin', run: null, only: null, steers: true, rights: ['administration'], protocol: null };
     vi.spyOn(model, 'tick').mockReturnValue();
     return model;
   }

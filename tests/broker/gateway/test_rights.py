@@ -185,7 +185,7 @@ async def answer(http: httpx2.AsyncClient, request: str, headers: dict[str, str]
     """Return the status and the text of a response. A POST has no body, so it changes nothing."""
     method, path = request.split()
     path = re.sub(r"\{.*?\}", "1", path.replace("{run}", run).replace("{helper}", "north"))
-    response = await http.request(method, f"{path}?wait=0", headers=headers)
+    response = await http.request(method, f"{path}?wait=0&protocol={PROTOCOL_VERSION}", headers=headers)
     return response.status_code, response.text.replace(run, "RUN") if run else response.text
 
 

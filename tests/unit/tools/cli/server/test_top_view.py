@@ -72,8 +72,8 @@ def test_a_labeller_that_has_to_wait_says_why_on_a_line_of_its_own() -> None:
     beat, at = view.beats["labeller", "77"]
     reason = "the label API asks to wait 600 s: daily limit reached"
     view.beats["labeller", "77"] = beat.model_copy(update={"state": {"published": 12, "delay shop": reason}}), at
-    said = "".join(drawn(view, width=60))
-    assert f"labelling does not advance: {reason}" in said
+    said = " ".join(" ".join(drawn(view, width=60)).split())
+    assert f"shop: labelling does not advance: {reason}" in said
     assert said.count("daily limit") == 1
 
 
