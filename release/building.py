@@ -17,7 +17,7 @@ from release.version import Commit
 
 PACK_SITE_WHEEL = """
 from pathlib import Path
-from fedbus.agents.gateway.routes.site_wheel import pack_site_wheel
+from fedbus.agents.gateway.site_wheel import pack_site_wheel
 wheel = pack_site_wheel()
 Path(wheel.name).write_bytes(wheel.content)
 """

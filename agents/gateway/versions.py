@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION, OtherVersion
-from fedbus.agents.gateway.routes.site_wheel import OfferedWheel
+from fedbus.agents.gateway.site_wheel import OfferedWheel
 from fedbus.agents.runtime.network import keeps_secrets
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.site_packages import SITE_DISTRIBUTION

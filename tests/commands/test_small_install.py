@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from fedbus.agents.gateway.routes.site_wheel import pack_site_wheel
+from fedbus.agents.gateway.site_wheel import pack_site_wheel
 from fedbus.tools.sites.released_data import RELEASED
 from tests.commands.conftest import Running, Shell
 from tests.commands.federation import Federation

@@ -14,7 +14,7 @@ import pip
 import psutil
 import pytest
 
-from fedbus.agents.gateway.routes.site_wheel import pack_site_wheel
+from fedbus.agents.gateway.site_wheel import pack_site_wheel
 from tests.commands.conftest import ROOT, Running, Shell, shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce

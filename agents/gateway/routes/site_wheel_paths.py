@@ -9,7 +9,7 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response, Strea
 from starlette.routing import Route
 
 from fedbus.agents.core.client_protocol.site_wheel_info import SITE_WHEEL_PATH
-from fedbus.agents.gateway.routes.site_wheel import WHEEL_NAME, OfferedWheel
+from fedbus.agents.gateway.site_wheel import WHEEL_NAME, OfferedWheel
 
 _BLOCK_BYTES = 64 << 10
 """The wheel is sent in blocks, so that a slow download does not keep its own copy in the gateway's memory."""

@@ -10,7 +10,7 @@ import httpx2
 
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.core.client_protocol.site_wheel_info import SITE_WHEEL_PATH, SiteWheelInfo
-from fedbus.agents.gateway.routes.site_wheel import pack_site_wheel
+from fedbus.agents.gateway.site_wheel import pack_site_wheel
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.agents.runtime.gateway_connection import GatewayConnection, http_client
