@@ -1,9 +1,11 @@
 /** Page entry point: reads the settings, then opens the dashboard or, with `?headless=1`, only trains. */
-import { deleteUnboundedCache } from './objects/cache';
+import { deleteUnnumberedCache } from './objects/cache';
 import { CHUNK_MS, within } from './objects/stalls';
 import { readSettings } from './tab/settings';
+import { refuseLaterStorage } from './tab/storage_format';
 import { crashedEngines } from './training/crashes';
 
+refuseLaterStorage();
 const settings = readSettings({
   href: location.href,
   session: sessionStorage,
@@ -16,7 +18,7 @@ const settings = readSettings({
 if (settings.address !== location.hash) {
   history.replaceState(null, '', settings.address || location.pathname + location.search);
 }
-void deleteUnboundedCache();
+void deleteUnnumberedCache();
 // Look for crashes now. If this tab is a copy, its original may be closed by the time that the training begins.
 void crashedEngines();
 

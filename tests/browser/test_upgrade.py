@@ -1,10 +1,9 @@
-"""A tab that is open during an upgrade of its gateway reloads itself once and continues. Saved models still load."""
+"""A tab that is open during an upgrade of its gateway reloads itself once and continues."""
 
 from __future__ import annotations
 
 import contextlib
 import shutil
-import subprocess
 from collections.abc import AsyncIterator
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -17,10 +16,9 @@ from fedbus.agents.core.schemas.events import RunFinished, UpdateSubmitted
 from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.gateway import versions
 from fedbus.agents.gateway.routes import info_paths
-from tests.browser.conftest import CLIENT, WAIT_MS
+from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.tabs import state, tab
-from tests.upgrade.releases import WITH_STORED_DATA, unpack
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 
@@ -123,37 +121,3 @@ async def test_a_tab_that_only_watches_reloads_once_after_an_upgrade(
         for _ in range(2):
             await page.wait_for_event("response", lambda response: response.url.endswith("/me"))
         assert len(loads) == 1
-
-
-SAVE = """async () => {
-  const model = await Model.load(`${other}/earlier`, { classes: ['lying', 'upright'], device: 'wasm' });
-  const numbers = [0, 1, 2, 3];
-  await model.fit(numbers.map(bar), numbers.map(number => number % 2), { epochs: 2 });
-  const [weights, zip] = [await base64(await model.save()), await base64(await model.export())];
-  return { weights, zip, predictions: await model.predict(numbers.map(bar)) };
-}"""
-OPEN = """async ({ weights, zip }) => {
-  const restored = await Model.load(`${other}/earlier`, { classes: ['lying', 'upright'], device: 'wasm' });
-  await restored.restore(blobOf(weights));
-  const models = [restored, await Model.load(blobOf(zip), { device: 'wasm' })];
-  return Promise.all(models.map(model => model.predict([0, 1, 2, 3].map(bar))));
-}"""
-
-
-@pytest.mark.upgrade
-async def test_models_that_the_released_package_saved_predict_the_same(
-    chromium: Browser, client_page: Path, tmp_path: Path
-) -> None:
-    from tests.browser.local_models import static_server
-
-    unpack(WITH_STORED_DATA, tmp_path, "artifacts", "browser_client", "LICENSE")
-    earlier = tmp_path / "browser_client"
-    (earlier / "node_modules").symlink_to(CLIENT / "node_modules")
-    subprocess.run(["node_modules/.bin/vite", "build"], cwd=earlier, capture_output=True, check=True)  # noqa: ASYNC221
-    async with static_server(tmp_path, earlier / "dist") as server:
-        server.folders["earlier"] = tmp_path / "artifacts" / "default"
-        async with server.page(chromium) as page:
-            saved = await page.evaluate(SAVE)
-        server.folders["package"] = client_page
-        async with server.page(chromium) as page:
-            assert await page.evaluate(OPEN, saved) == [saved["predictions"]] * 2

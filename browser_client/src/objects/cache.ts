@@ -1,9 +1,9 @@
 /** Keeps objects in the browser's Cache Storage, within limits that all tabs share. */
 import type { Ref } from '../schemas/generated/protocol';
 
+/** The name ends with the number of the format, so a page never opens the cache of another one. */
 const CACHE_NAME = 'fedbus-objects-2';
-/** Earlier versions of the page kept every object in this cache and deleted none. */
-const UNBOUNDED_CACHE_NAME = 'fedbus-objects';
+const UNNUMBERED_CACHE_NAME = 'fedbus-objects';
 /** 1 GiB. A ViT-base has 343 MB of weights: this holds its artifacts, the current model and the next one. */
 export const MAX_BYTES = 2 ** 30;
 /** The page lists all objects before it stores another one, which takes Chromium about 50 ms for this many. */
@@ -171,9 +171,9 @@ function describe({ url }: Request): CachedObject & { readonly url: string } {
   return { url, sha256, size: Number(searchParams.get('size')), modelOf: searchParams.get('model-of') };
 }
 
-/** Delete the cache that earlier versions of the page left on the device. */
-export async function deleteUnboundedCache(): Promise<void> {
-  if ('caches' in globalThis) await caches.delete(UNBOUNDED_CACHE_NAME).catch(() => false);
+/** Delete the cache without a number, which had no limit. Its objects can be downloaded again. */
+export async function deleteUnnumberedCache(): Promise<void> {
+  if ('caches' in globalThis) await caches.delete(UNNUMBERED_CACHE_NAME).catch(() => false);
 }
 
 /**

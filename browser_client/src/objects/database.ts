@@ -16,6 +16,9 @@ export function completion(transaction: IDBTransaction): Promise<void> {
   });
 }
 
+/** Return whether a database did not open because a later version of the page has given it a higher number. */
+export const isLaterDatabase = (error: unknown): boolean => (error as Error | null)?.name === 'VersionError';
+
 /** Run `work` in one transaction of a database with one store. Resolve once the changes are on the disk. */
 export async function inStore<T>(name: string, store: string, work: (store: IDBObjectStore) => Promise<T>): Promise<T> {
   const request = indexedDB.open(name, 1);

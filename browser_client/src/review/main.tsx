@@ -4,6 +4,7 @@ import { ignoreSecondClicks } from '../double_clicks';
 import { GatewayApi, GatewayError } from '../gateway/api';
 import { Review, Saved } from '../schemas/generated/review';
 import { readSettings } from '../tab/settings';
+import { refuseLaterStorage } from '../tab/storage_format';
 import { App, Failure, Header } from './app';
 import { type Server, Session } from './session';
 import { Thumbnails } from './thumbnail';
@@ -17,6 +18,7 @@ const OTHER_LIST =
   'This list lacks the photos of your unsaved labels. To save them, copy this address from "&unsaved" to its end, ' +
   'and append that to the address of their list.';
 
+refuseLaterStorage();
 const root = document.getElementById('app')!;
 const run = new URLSearchParams(location.search).get('run');
 const path = run === null ? 'labels' : `runs/${encodeURIComponent(run)}/labels`;

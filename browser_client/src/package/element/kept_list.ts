@@ -5,7 +5,7 @@
  * appears below a view that says why the element does not work.
  */
 import type { KeptExample } from '../api';
-import { storedLedgers } from '../visitor/stored_ledgers';
+import { isLater, storedLedgers } from '../visitor/stored_ledgers';
 import type { Shelf } from '../visitor/shelves';
 import { CORRECTING, FORMS } from '../words/english';
 import type { Wording } from '../words/wording';
@@ -46,6 +46,8 @@ export class KeptList {
   readonly #rows = new Map<string, HTMLElement>();
   #problem: HTMLElement | null = null;
   #shelves: readonly Shelf[] = [];
+  /** The number of answers that a later version has stored. They have no rows, and only "Delete all" reaches them. */
+  #unreadable = 0;
   #own: Answers | null = null;
   #isStored = true;
 
@@ -74,7 +76,9 @@ export class KeptList {
   }
 
   async #readShelves(): Promise<void> {
-    if ((await storedLedgers()).size === 0) return;
+    const ledgers = [...(await storedLedgers()).values()];
+    if (ledgers.length === 0) return;
+    this.#unreadable = ledgers.filter(isLater).reduce((sum, { entries }) => sum + (entries?.length ?? 1), 0);
     const { shelves } = await import('../visitor/visitor');
     this.#shelves = await shelves();
     for (const shelf of this.#shelves) shelf.watch(() => this.#render(), this.host.signal);
@@ -124,7 +128,7 @@ export class KeptList {
     // The pseudonyms outlast the examples, because deleting takes nothing out of the model.
     const names = this.#runs.flatMap(({ pseudonyms }) => pseudonyms);
     say(this.#pseudonym, names.length > 0 ? text('pseudonym', { name: names.join(', ') }) : '');
-    const isEmpty = this.#rows.size === 0;
+    const isEmpty = this.#rows.size + this.#unreadable === 0;
     this.#heading.hidden = isEmpty;
     this.node.hidden = isEmpty && names.length === 0;
     this.#box.hidden = this.node.hidden;
@@ -152,7 +156,13 @@ export class KeptList {
   }
 
   #askToDeleteAll(): void {
-    this.#askToDelete(this.#heading, this.#rows.size, () => Promise.all(this.#runs.map((run) => run.forget())));
+    this.#askToDelete(this.#heading, this.#rows.size + this.#unreadable, () => this.#forgetAll());
+  }
+
+  async #forgetAll(): Promise<void> {
+    if (this.#unreadable > 0) await (await import('../visitor/visitor')).forgetLater();
+    this.#unreadable = 0;
+    await Promise.all(this.#runs.map((run) => run.forget()));
   }
 
   #askToDelete(above: HTMLElement, count: number, forget: () => Promise<unknown>): void {

@@ -80,7 +80,7 @@ export async function previewOf(gateway: string, token?: string, device?: string
   const ledgerKey = gateway + line.run;
   const ledger = ledgers.get(ledgerKey);
   // A ledger with another start time belongs to an earlier run of the same name.
-  const hasAnswers = ledger?.runStart === line.started_at && ledger.entries.length > 0;
+  const hasAnswers = ledger?.runStart === line.started_at && !!ledger.entries?.length;
   const bytes = usesGpu ? preview?.gpu_bytes : preview?.bytes;
   return { gateway, input: preview?.input, bytes, hasClassSums: line.has_class_sums === true, ledgerKey, hasAnswers };
 }

@@ -18,7 +18,7 @@ const MEANINGS: readonly (readonly [RegExp, keyof typeof WORDS])[] = [
   [/^(engine_unavailable|model_too_large|platform)$/, 'errorDevice'],
   // The page or the server is set up wrongly, which only the page's developer can correct.
   [
-    /^(token|role|options|origin_refused|host|version|mixed_content|content_policy|model_invalid|object_)/,
+    /^(token|role|options|origin_refused|host|version|later_format|mixed_content|content_policy|model_invalid|object_)/,
     'errorSetup',
   ],
 ];

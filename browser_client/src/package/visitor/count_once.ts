@@ -35,7 +35,7 @@ export class CountOnce implements Rule {
   /** Do nothing, because this rule stores nothing outside the ledger. */
   async refresh(): Promise<void> {}
 
-  /** A consent from an earlier version does not cover class sums. The visitor is asked again at their next answer. */
+  /** If the stored consent does not cover class sums, the visitor is asked again at their next answer. */
   allowsUpdates({ agreement }: Ledger): boolean {
     return agreement.offer.facts?.hasClassSums === true;
   }

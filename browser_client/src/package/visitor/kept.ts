@@ -4,9 +4,10 @@
  * One record is the ledger. The content of each example has a record of its own, under the key `[key of the ledger,
  * id]`.
  */
-import { inStore, resultOf } from '../../objects/database';
+import { inStore, isLaterDatabase, resultOf } from '../../objects/database';
 import { FedbusError } from '../errors';
 import type { Keepable } from '../worker/messages';
+import { laterFormat } from './later_data';
 import type { Ledger } from './ledger';
 import { type FirstLedger, migrated } from './migration';
 import { DATABASE, STORE } from './stored_ledgers';
@@ -22,7 +23,9 @@ interface Outcome {
 }
 
 export const storageError = (cause: unknown): FedbusError =>
-  new FedbusError('storage', `the browser cannot store data (${cause})`, 'Allow it, or free some space.');
+  isLaterDatabase(cause)
+    ? laterFormat()
+    : new FedbusError('storage', `the browser cannot store data (${cause})`, 'Allow it, or free some space.');
 
 /** This tab's copy of what is stored, as of its latest `change`. */
 export class Kept {
@@ -64,7 +67,7 @@ export class Kept {
       });
     } catch (error) {
       // Fall back to memory only if storage has never worked. Any other failure, such as a full disk, is reported.
-      if (this.hasStorage) throw error instanceof FedbusError ? error : storageError(error);
+      if (this.hasStorage || isLaterDatabase(error)) throw error instanceof FedbusError ? error : storageError(error);
       outcome = await this.#apply(edit, inMemory);
     }
     this.ledger = outcome.ledger;
@@ -75,9 +78,10 @@ export class Kept {
   /** Edit the ledger in the transaction of `store`, or without a store only in memory. */
   async #apply(edit: LedgerChange, inMemory: Contents, store?: IDBObjectStore): Promise<Outcome> {
     // Without a store, a copy keeps an edit that throws from changing anything.
-    const before = store
+    const stored = store
       ? await resultOf<Ledger | FirstLedger | undefined>(store.get(this.key))
       : structuredClone(this.ledger);
+    const before = stored && migrated(stored);
     // A page that was opened during an earlier run must not delete the examples of the present one.
     if (before && before.runStart > this.runStart) {
       const hasAnswers = edit(null) !== null;
@@ -87,9 +91,9 @@ export class Kept {
 
     // `edit` may change the ledger in place, so these two are taken first.
     const idsBefore = new Set(before?.entries.map(({ id }) => id));
-    const jsonBefore = JSON.stringify(before ?? null);
+    const jsonBefore = JSON.stringify(stored ?? null);
     const isOfThisRun = before?.runStart === this.runStart;
-    const ledger = edit(isOfThisRun ? migrated(before) : null);
+    const ledger = edit(isOfThisRun ? before : null);
     const isChanged = JSON.stringify(ledger) !== jsonBefore;
 
     const contents: Contents = new Map();

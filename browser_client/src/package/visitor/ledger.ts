@@ -5,6 +5,7 @@
  */
 import type { Agreement } from '../offer';
 import type { Keepable } from '../worker/messages';
+import type { LEDGER_VERSION } from './stored_ledgers';
 
 /** A kept example with its present label. `id` is the digest of its content, and `index` the number of its class. */
 export interface Entry extends Omit<Keepable, 'content'> {
@@ -38,7 +39,7 @@ export interface SentUpdate extends Totals {
   /** The receipt lists the update's digest under this name. */
   readonly place: string;
   readonly sha256: string;
-  /** The page's public token. With another one, a browser is another visitor. Null if an earlier version lost it. */
+  /** The page's public token. With another one, a browser is another visitor. Null until a page supplies it. */
   token: string | null;
   /** `wasWrong` is the first verdict on the example that has reached the server. */
   answers: readonly (Print & { readonly wasWrong: boolean })[];
@@ -57,7 +58,7 @@ export interface SentUpdate extends Totals {
  */
 export interface Ledger {
   /** migration.ts converts the earlier forms. */
-  readonly version: 2;
+  readonly version: typeof LEDGER_VERSION;
   /** The time at which the run started. It keeps a later run with the same name from getting the examples. */
   readonly runStart: string;
   /** The client's name at the gateway. */

@@ -1,7 +1,9 @@
-/** Converts the ledgers that earlier versions have stored. The records of the examples themselves have not changed. */
+/** Converts a stored ledger to today's form. The records of the examples themselves have not changed. */
+import { laterFormat } from './later_data';
 import { type Answer, type Ledger, printOf, type SentUpdate, type Totals } from './ledger';
+import { isLater } from './stored_ledgers';
 
-/** The first form noted in each entry what had become of it. `inModel` and `unsettled` came with class sums. */
+/** The form without a number noted in each entry what had become of it. `inModel` and `unsettled` came with class sums. */
 export interface FirstLedger extends Pick<Ledger, 'runStart' | 'name' | 'agreement' | 'tab'>, Totals {
   readonly entries: readonly FirstEntry[];
   readonly unsettled?: readonly Unsettled[];
@@ -27,7 +29,9 @@ interface Unsettled extends Pick<SentUpdate, 'round' | 'place' | 'sha256' | 'tok
 /** No class has this index. */
 const NO_LABEL = -1;
 
+/** Throws FedbusError for a ledger of a later version. */
 export function migrated(stored: Ledger | FirstLedger): Ledger {
+  if (isLater(stored)) throw laterFormat();
   if ('version' in stored) return stored;
   const { runStart, name, agreement, tab } = stored;
   const entries = stored.entries.map(({ id, label, index }) => ({ id, label, index, since: 0, isRepeated: false }));

@@ -1,10 +1,11 @@
 /** Lists, changes and deletes the examples that this browser keeps for any run. That needs no server and no token. */
 import type { KeptExample } from '../api';
 import { Kept } from './kept';
+import { forgetLater } from './later_data';
 import type { Edit } from './ledger';
 import { deleteEntries, notKept, relabel } from './ledger_edits';
 import { examplesOf, pseudonymsOf } from './status';
-import { storedLedgers } from './stored_ledgers';
+import { isLater, storedLedgers } from './stored_ledgers';
 
 /** What the browser keeps for one run. */
 export class Shelf {
@@ -53,15 +54,17 @@ export class Shelf {
   }
 }
 
-/** Return a shelf for each run of which the browser keeps examples or pseudonyms. */
+/** Return a shelf for each run of which the browser keeps examples or pseudonyms that this version can read. */
 export async function shelves(): Promise<Shelf[]> {
-  const found = [...(await storedLedgers())].map(([key, { runStart }]) => new Shelf(key, runStart));
+  const readable = [...(await storedLedgers())].filter(([, ledger]) => !isLater(ledger));
+  const found = readable.map(([key, { runStart }]) => new Shelf(key, runStart!));
   await Promise.all(found.map((shelf) => shelf.edit()));
   return found;
 }
 
 /** Delete one example, or all, whichever run has them. */
 export async function forgetStored(id?: string): Promise<void> {
+  if (id === undefined) await forgetLater();
   for (const shelf of await shelves()) await shelf.forget(id);
 }
 

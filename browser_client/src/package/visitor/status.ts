@@ -83,7 +83,7 @@ const isClosed = (ledger: Ledger, rule: Rule, round: Round): boolean => round.ro
 function needsOpenRound(ledger: Ledger, places: SharedModel['places']): boolean {
   return ledger.entries.some((entry) => {
     const state = stateOf(ledger, entry);
-    // Earlier versions noted an answer as counted while its round was open.
+    // A migrated ledger can have an answer as counted while its round is open.
     if (state.name === 'counted') return places !== null && state.round >= places.round;
     return state.name !== 'dropped' && state.name !== 'lost';
   });

@@ -23,6 +23,7 @@ import { consentState } from './consent_state';
 import { CountOnce } from './count_once';
 import { Courier, type Identity, type Load } from './courier';
 import { Kept, type LedgerChange, storageError } from './kept';
+import { forgetLater } from './later_data';
 import { type Edit, entriesOf, type Ledger } from './ledger';
 import {
   addEntries,
@@ -38,9 +39,11 @@ import { Polls } from './polls';
 import { review } from './review';
 import type { Need, Rule } from './rule';
 import { type Activity, describe } from './status';
+import { LEDGER_VERSION } from './stored_ledgers';
 import { TrainRepeatedly } from './train_repeatedly';
 import { offerFor } from './words';
 
+export { forgetLater } from './later_data';
 export { forgetStored, relabelStored, shelves } from './shelves';
 
 /** Most examples that a browser keeps for a run. Photos of 224 × 224 pixels then take about 35 MB. */
@@ -168,8 +171,14 @@ export class Visitor {
   }
 
   /** Delete one example, or all. */
-  forget(id?: string): Promise<void> {
-    return this.#edit((ledger) => deleteEntries(ledger, id));
+  async forget(id?: string): Promise<void> {
+    try {
+      await this.#edit((ledger) => deleteEntries(ledger, id));
+    } catch (error) {
+      if (id !== undefined || (error as FedbusError).code !== 'later_format') throw error;
+      await forgetLater();
+      await this.#reread();
+    }
   }
 
   #stop(): void {
@@ -208,7 +217,7 @@ export class Visitor {
 
   /** Return the ledger with the new examples and their consent. Throws FedbusError if there is no room for them. */
   #withExamples(before: Ledger | null, agreement: Agreement, examples: readonly Keepable[]): Ledger {
-    const identity = { version: 2, runStart: this.#run.started_at, name: this.#newName, tab: '' } as const;
+    const identity = { version: LEDGER_VERSION, runStart: this.#run.started_at, name: this.#newName, tab: '' } as const;
     const empty = { ...identity, classes: [], round: 0, pseudonyms: [], entries: [], updates: [] };
     const ledger = this.#inCharge({ ...(before ?? empty), agreement });
     addEntries(ledger, examples);

@@ -16,6 +16,8 @@ export interface Origin {
 
 /** The prefix that Hugging Face's library `peft` puts before the tensor names in an adapter file, such as for LoRA. */
 const ADAPTER = 'base_model.model.';
+/** The number in a file's metadata. Files without one, as from PyTorch, are read in the same way. */
+const FORMAT = 1;
 
 /**
  * Converts between files and the flat vector of trained parameters. A page can give a model's outputs its own class
@@ -33,10 +35,11 @@ export class WeightFiles {
     const { names, outputs } = this.classes;
     const outputsByName = names.map((name, index) => [name, outputs[index]!] as const);
     const renamed = outputsByName.filter(([name, output]) => name !== this.manifest.model.classes[output]);
+    const outputsOfRenamed = renamed.length > 0 && { outputs: JSON.stringify(Object.fromEntries(renamed)) };
     return writeWeights(
       this.manifest.trainable.map((tensor) => ({ ...tensor, name: this.#inModule(tensor.name) })),
       parameters,
-      renamed.length > 0 ? { outputs: JSON.stringify(Object.fromEntries(renamed)) } : {},
+      { fedbus_format: `${FORMAT}`, ...outputsOfRenamed },
     );
   }
 
@@ -66,7 +69,12 @@ export class WeightFiles {
       ...saved.filter(([, inManifest]) => inManifest === name).map(([inFile]) => inFile),
     ];
     try {
-      this.#checkClasses(readMetadata(file).outputs);
+      const metadata = readMetadata(file);
+      if (Number(metadata.fedbus_format) > FORMAT) {
+        const message = `the weights have format ${metadata.fedbus_format}, and this version reads up to ${FORMAT}`;
+        throw new InputError('later_format', message, 'Upgrade fedbus-client.');
+      }
+      this.#checkClasses(metadata.outputs);
       return readWeights(file, this.manifest.trainable, otherNames);
     } catch (error) {
       // Report a malformed file as the page's mistake. An InputError already has its code and hint.
