@@ -28,12 +28,16 @@ from fedbus.agents.core.rounds.helper_rules import NewSum, SummedRound, statemen
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.protection import SignedStatement
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.formats import StoredFormat
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.file_names import from_file_name, to_file_name
 from fedbus.bus.process.files import remove_half_written, replacing
+from fedbus.bus.process.folder_format import migrate_folder, read_format
 from fedbus.bus.process.systems import create_private_folder, locked_folder, make_private, sync_folder, when_free
 from fedbus.bus.schemas.values import Frozen, Sha256
 
+HELPER_FOLDER = StoredFormat("the helper's folder", 1)
+"""A folder without a number has the same files."""
 _DIGITS = 16
 """Hexadecimal digits at the end of the name of a run's folder."""
 MAX_STORED_RUNS = 256
@@ -159,11 +163,13 @@ class HelperFolder:
 
     Raises:
         HelperFolderError: the identity is damaged, or the folder has other files and no identity.
+        LaterFormatError: a later version has written the folder.
     """
 
     def __init__(self, path: Path, name: str) -> None:
         self.path = path
         self.name = name
+        read_format(path, HELPER_FOLDER)
         self.is_new = not (path / IDENTITY).exists()
         if self.is_new and _has_other_files(path):
             raise HelperFolderError(f"{path} has files that are not a helper's", hint="name a new or empty --folder")
@@ -204,6 +210,7 @@ class HelperFolder:
                 raise HelperLockedError(
                     f"{self.path} cannot be locked: {error.strerror}", hint="choose a --folder on a local disk"
                 ) from None
+            migrate_folder(self.path, HELPER_FOLDER, migrate=lambda _: None)
             yield
 
     def folder_of(self, started: RunStarted, event_id: str) -> Path:

@@ -22,8 +22,8 @@ A *release* is anything that the site computes from its data and sends. With Gau
 The files by subject:
 
 - The process: ``service.py``, ``connection.py``, ``site_client.py``, ``run_roster.py``, ``run_feed.py``.
-- Approvals: ``study_request.py``, ``study_book.py``, ``consent.py``, ``protections.py``, ``audit.py``,
-  ``private_records.py``.
+- Approvals: ``study_request.py``, ``study_book.py``, ``consent.py``, ``protections.py``, ``audit.py``.
+- The site's folder: ``folder.py``, ``migration.py``.
 - The summary: ``summaries.py``, ``summary_offer.py``, ``common_schema.py``.
 - Examples: ``site_data.py``, ``encoder.py``, ``read_table.py``, ``min_count.py``, ``split_history.py``.
 - Changed data: ``data_watch.py``, ``released_data.py``, ``released_subsets.py``.

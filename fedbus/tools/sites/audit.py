@@ -17,7 +17,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Literal
 
-from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.escapes import escaped_json
 from fedbus.bus.process.systems import open_to_append
 
@@ -92,13 +91,6 @@ def last_note(folder: Path, kind: NoteKind) -> dict[str, Any] | None:
     """Return the newest note of a kind, if there is one."""
     notes = [entry for entry in entries_in(folder, f'"{kind}"') if entry.get("note") == kind]
     return notes[-1] if notes else None
-
-
-def check_site_folder(folder: Path) -> None:
-    """Raise WrongUsageError unless a site has run in this folder."""
-    if not (folder / SENT_LOG).is_file():
-        hint = 'go to the folder of fedbus site join, or name it with --out; wait until the site says "is connected"'
-        raise WrongUsageError(f"no site has run in {folder.absolute()}", hint=hint)
 
 
 def has_released(folder: Path) -> bool:

@@ -11,7 +11,7 @@ from typing import Any
 from fedbus.agents.core.schemas.fits import OBSTACLES
 from fedbus.agents.core.schemas.real_users import PROBLEMS, WITHHELD
 from fedbus.data.wording import number_of, one_line
-from fedbus.tools.sites.audit import SENT_LOG, SHOWN_DIGEST, NoteKind, check_site_folder
+from fedbus.tools.sites.audit import SENT_LOG, SHOWN_DIGEST, NoteKind
 from fedbus.tools.sites.budget import Ledger
 from fedbus.tools.sites.studies.numbering import numbered
 
@@ -32,8 +32,7 @@ _ROUTINE_FRAMES = ("ready", "progress", "upload.commit")
 
 
 def audit_lines(folder: Path) -> Iterator[str]:
-    """Yield what a site was asked, has decided and has sent, oldest first. Raise WrongUsageError for another folder."""
-    check_site_folder(folder)
+    """Yield what a site was asked, has decided and has sent, oldest first."""
     with (folder / SENT_LOG).open(encoding="utf-8", errors="replace") as lines:
         for number, line in enumerate(lines, 1):
             if not line.strip():

@@ -23,7 +23,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.systems import create_private_folder, when_free
 from fedbus.tools.sites.audit import last_note
-from fedbus.tools.sites.study_book import STUDIES, SUMMARY, Request, StudyBook
+from fedbus.tools.sites.study_book import STUDIES
 
 BUDGET = ".budget"
 """The subfolder of a site's folder with the ledger, and with the noisy summaries that are paid for."""
@@ -70,8 +70,8 @@ class Ledger(BaseModel):
             WrongUsageError: the ledger is lost, damaged, or older than its copy.
         """
         # The copy is read first, because a running site may pay between the two readings.
-        copy = _read_ledger(_copy_file(folder))
-        path = _ledger_file(folder)
+        copy = _read_ledger(copy_file(folder))
+        path = ledger_file(folder)
         ledger = _read_ledger(path)
         if ledger is not None and (copy is None or ledger._has_payments_of(copy)):
             return ledger
@@ -81,7 +81,7 @@ class Ledger(BaseModel):
             problem = f"the privacy budget in {path.absolute()} lacks answers that the site has paid for"
         else:
             problem = f"cannot read the privacy budget in {path.absolute()}"
-        newest = f"it from {_copy_file(folder).absolute()}" if copy else "its newest version"
+        newest = f"it from {copy_file(folder).absolute()}" if copy else "its newest version"
         hint = f"restore {newest}; without it, the site cannot know how much it has revealed, and sends nothing"
         raise WrongUsageError(problem, hint=hint)
 
@@ -127,11 +127,17 @@ class Ledger(BaseModel):
         return lines
 
 
-def _ledger_file(folder: Path) -> Path:
+def formats_file(folder: Path) -> Path:
+    """Return the file of ``fixed_formats.py`` in a site's folder."""
+    return folder / BUDGET / "formats.json"
+
+
+def ledger_file(folder: Path) -> Path:
+    """Return the file of the ledger in a site's folder."""
     return folder / BUDGET / "ledger.json"
 
 
-def _copy_file(folder: Path) -> Path:
+def copy_file(folder: Path) -> Path:
     """Return the file that shows whether the ledger was lost or set back. It is outside of the ledger's folder."""
     return folder / STUDIES / "ledger-copy.json"
 
@@ -145,11 +151,7 @@ def _read_ledger(path: Path) -> Ledger | None:
 
 def _had_budget(folder: Path) -> bool:
     """Return whether a site has ever started with a budget here. A draft of the summary can come from ``--show``."""
-    if _ledger_file(folder).exists() or _copy_file(folder).exists() or last_note(folder, "budget"):
-        return True
-    # Earlier versions kept no copy, and their audit trail may have been moved away.
-    summary = StudyBook(folder).load(SUMMARY, Request)
-    return summary is not None and any(line.startswith("budget:") for line in summary.lines)
+    return ledger_file(folder).exists() or copy_file(folder).exists() or last_note(folder, "budget") is not None
 
 
 class RowBudget:
@@ -190,7 +192,7 @@ class RowBudget:
 
     def _write(self, ledger: Ledger) -> None:
         # The copy comes second, so that a crash never leaves it ahead of the ledger.
-        for path in (_ledger_file(self.folder), _copy_file(self.folder)):
+        for path in (ledger_file(self.folder), copy_file(self.folder)):
             create_private_folder(path.parent)
             write_atomically(path, ledger.model_dump_json(indent=1).encode())
         self.ledger = ledger

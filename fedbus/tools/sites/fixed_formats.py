@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.errors import NoPlainTableError, OtherFormatError, TableError
@@ -17,23 +16,21 @@ from fedbus.data.formats.child_process import one_child
 from fedbus.data.formats.fixed.finding import find_format
 from fedbus.data.formats.fixed.reading import read_fixed
 from fedbus.data.formats.fixed.table_format import TableFormat
-from fedbus.data.sites.reading import open_source, source_of_tables, unpacked
+from fedbus.data.sites.reading import source_of_tables, unpacked
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
-from fedbus.tools.sites.budget import BUDGET, RowBudget
+from fedbus.tools.sites.budget import BUDGET, RowBudget, formats_file
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
-
-_FILE = "formats.json"
 
 
 class Formats(BaseModel):
     """The formats of a site's files.
 
     Attributes:
-        has_other_rows: whether an earlier fedbus found other rows in the same file, for example without a line of
-            totals. A study that began then would now hold out other rows.
+        has_other_rows: whether the site has answered on other rows of the same file before it fixed a format, for
+            example without a line of totals. A study that began then would now hold out other rows.
     """
 
     data: TableFormat | None = None
@@ -43,7 +40,7 @@ class Formats(BaseModel):
 
 def read_formats(budget: RowBudget) -> Formats:
     """Return the formats that are fixed so far. Raise WrongUsageError if their file is damaged."""
-    path = _file_of(budget)
+    path = formats_file(budget.folder)
     try:
         return Formats.model_validate_json(path.read_bytes())
     except FileNotFoundError:
@@ -59,7 +56,7 @@ def format_lines(budget: RowBudget) -> Iterator[str]:
     for name, table_format in ("--data", formats.data), ("--held-out", formats.held_out):
         if table_format:
             yield f"reads {name} as: {table_format.in_words()}"
-    yield f"the site keeps that for all later files; if it is wrong, correct {_file_of(budget)}"
+    yield f"the site keeps that for all later files; if it is wrong, correct {formats_file(budget.folder)}"
 
 
 def read_in_fixed_formats(setup: SiteSetup, budget: RowBudget, note: Note) -> SiteSource:
@@ -79,11 +76,9 @@ def read_in_fixed_formats(setup: SiteSetup, budget: RowBudget, note: Note) -> Si
             formats.held_out, held_out = _read(setup.held_out, stored.held_out, setup, budget, usual)
             tables.append(held_out)
     source = source_of_tables(tables, setup.without)
-    if stored.data is None and any(account.versions for account in budget.ledger.accounts.values()):
-        formats.has_other_rows = _guessed_rows(setup) != len(table)
     if formats != stored:
         create_private_folder(budget.folder / BUDGET)
-        write_atomically(_file_of(budget), formats.model_dump_json(indent=1).encode())
+        write_atomically(formats_file(budget.folder), formats.model_dump_json(indent=1).encode())
     for sentence in (sentence for table in tables for sentence in table.notes):
         note(sentence)
     return source
@@ -100,21 +95,10 @@ def _read(
             except OtherFormatError as error:
                 # Until something has left the site, its operator may try any file.
                 if budget.ledger.accounts:
-                    hint = f"save it as before, or delete {_file_of(budget).absolute()} to fix a new format"
+                    hint = f"save it as before, or delete {formats_file(budget.folder).absolute()} to fix a new format"
                     raise TableError(error.message, hint=hint) from None
         try:
             return find_format(file, setup.without, usual)
         except NoPlainTableError as error:
             message = f"--epsilon protects only a file with a plain table, and {path} is none"
             raise SiteProblemError("needs_noise", message, hint=error.hint) from None
-
-
-def _guessed_rows(setup: SiteSetup) -> int | None:
-    """Return the number of rows that the readers without a fixed format find, as earlier versions did."""
-    with suppress(FedbusError), open_source(setup.data, setup.held_out, setup.without, lambda _: None) as source:
-        return len(source.data)
-    return None
-
-
-def _file_of(budget: RowBudget) -> Path:
-    return budget.folder / BUDGET / _FILE

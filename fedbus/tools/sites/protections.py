@@ -50,6 +50,7 @@ _NOT_FORGOTTEN = {
     "ask": "use --no-ask",
     "epsilon": "one exact answer would break its promise; to answer without noise all the same, use a new folder",
 }
+_NONE = "none"
 log = logging.getLogger(__name__)
 
 
@@ -123,7 +124,7 @@ class Protections:
 
     @classmethod
     def of_site(cls, folder: Path) -> Self | None:
-        """Return those that a folder remembers, or None if no site of this version has run in it."""
+        """Return those that a folder remembers, or None if it has no record of any."""
         path = _file_in(folder)
         try:
             if path.exists():
@@ -162,17 +163,19 @@ class Protections:
 
     def keep(self, folder: Path) -> None:
         """Store them for later starts, and note a change in the audit trail. Call it once the folder is locked."""
-        lasting = tuple(protection for protection in self if not _is_loose(protection))
-        path = _file_in(folder)
-        earlier = Protections.of_site(folder)
-        has_changed = earlier is None or set(earlier) != set(lasting)
-        if has_changed and (lasting or earlier is not None):
-            lines = [str(protection) for protection in lasting] or ["none"]
-            record = _STORED.dump_python(lasting, mode="json")
+        lasting = Protections(protection for protection in self if not _is_loose(protection))
+        lines = [str(protection) for protection in lasting] or [_NONE]
+        noted = last_note(folder, "protections")
+        if set(lines) != set(noted["lines"] if noted else [_NONE]):
+            record = _STORED.dump_python(lasting._all, mode="json")
             write_note(folder, "protections", by=operator(), lines=lines, record=record)
-        if has_changed or not path.exists():
-            create_private_folder(path.parent)
-            write_atomically(path, _STORED.dump_json(lasting, indent=1))
+        lasting.write(folder)
+
+    def write(self, folder: Path) -> None:
+        """Replace the file that has them."""
+        path = _file_in(folder)
+        create_private_folder(path.parent)
+        write_atomically(path, _STORED.dump_json(self._all, indent=1))
 
     def values(self, option: Option) -> tuple[str, ...]:
         """Return the arguments of all uses of an option."""

@@ -104,7 +104,7 @@ class ComparedRows:
         persons: dict[str, Any] = {
             name: keys for name, keys in zip(_PERSONS, self.present.persons, strict=True) if keys is not None
         }
-        # Earlier versions of fedbus have stored the same rows without their persons.
+        # The site may have stored the same rows while it did not know their persons.
         if self._path.exists() and not (persons and _lacks_persons(self._path)):
             return
         write_key(self.folder, self.key)

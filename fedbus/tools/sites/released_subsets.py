@@ -89,10 +89,10 @@ class _Study(NamedTuple):
     summed: NDArray[np.str_]
     sizes: NDArray[np.int64]
     bits: NDArray[np.uint8]
-    undecided: NDArray[np.uint8] = np.array([], np.uint8)
-    number_questions: NDArray[np.str_] = np.array([], str)
-    number_columns: NDArray[np.str_] = np.array([], str)
-    digests: NDArray[np.uint16] = np.array([], np.uint16)
+    undecided: NDArray[np.uint8]
+    number_questions: NDArray[np.str_]
+    number_columns: NDArray[np.str_]
+    digests: NDArray[np.uint16]
 
     def positions_of(self, hashes: Keys) -> NDArray[np.intp]:
         """Return where it has each present row, or -1. Equal rows are paired in their order."""
@@ -277,9 +277,7 @@ class ReleasedSubsets:
     def _studies(self) -> Iterator[_Study]:
         for path in self._newest_first():
             with reading_record(self._folder), path.open("rb") as file, np.load(file) as saved:
-                # Earlier versions stored no numbers, and no undecided rows.
-                arrays = {**_Study._field_defaults, **saved}
-                study = _Study(*(arrays[name] for name in _Study._fields))
+                study = _Study(*(saved[name] for name in _Study._fields))
             yield study
 
     def _forget_oldest(self) -> None:

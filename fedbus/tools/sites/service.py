@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,6 @@ from fedbus.agents.client.handshake import GatewayRefusedError, TokenRefusedErro
 from fedbus.agents.client.objects import ClientObjects, default_cache
 from fedbus.agents.core.schemas.real_users import SiteRuns
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
-from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.gateway_connection import (
     FIRST_PAUSE_S,
     MAX_RUNS,
@@ -29,20 +28,18 @@ from fedbus.agents.runtime.gateway_connection import (
     http_client,
     patiently,
 )
-from fedbus.bus.process.file_names import from_file_name, to_file_name
+from fedbus.bus.process.file_names import from_file_name
 from fedbus.bus.process.logs import without_login
-from fedbus.bus.process.private import private_file
-from fedbus.bus.process.systems import locked_file, open_to_append
 from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.tokens import POLL_S
-from fedbus.tools.sites.audit import SENT_LOG, append_entry, has_released, last_note, write_note
+from fedbus.tools.sites.audit import append_entry, has_released, last_note, write_note
 from fedbus.tools.sites.budget import Ledger, RowBudget
 from fedbus.tools.sites.connection import SiteGateway
 from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataWatch
+from fedbus.tools.sites.folder import locked
 from fedbus.tools.sites.followed_run import WORK
 from fedbus.tools.sites.learner import SiteLearner, SiteRun, SiteSetup
-from fedbus.tools.sites.private_records import protect_results
 from fedbus.tools.sites.protections import Protections
 from fedbus.tools.sites.run_roster import OnlyRunEnded, RunRoster
 from fedbus.tools.sites.seed_secret import with_secret
@@ -81,9 +78,8 @@ async def serve_site(
         DiskFullError: the site has to wait for space, and start again. An OSError can mean the same.
     """
     async with contextlib.AsyncExitStack() as stack:
-        stack.enter_context(_locked(folder))
+        stack.enter_context(locked(folder))
         book = StudyBook(folder)
-        protect_results(folder / to_file_name(request.name) for request in book.requests())
 
         @cache
         def keep_options() -> None:
@@ -119,23 +115,6 @@ async def serve_site(
             raise GatewayRefusedError(error.message, hint=_NEW_TOKEN if error.concerns_token else "") from None
         except TokenRefusedError as error:
             raise GatewayRefusedError(error.message, hint=_NEW_TOKEN) from None
-
-
-def check_not_running(folder: Path) -> None:
-    """Raise WrongUsageError if a site runs in this folder. Reading large data first would take minutes."""
-    if (folder / SENT_LOG).is_file():
-        with _locked(folder):
-            pass
-
-
-@contextlib.contextmanager
-def _locked(folder: Path) -> Iterator[None]:
-    """Create the log of sent messages. Its lock keeps a second process out of the site's folder."""
-    path = private_file(folder / SENT_LOG)
-    with open(path, "ab", opener=open_to_append), locked_file(path) as is_locked:
-        if not is_locked:
-            raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
-        yield
 
 
 def _keep_budget(budget: RowBudget | None, folder: Path) -> None:

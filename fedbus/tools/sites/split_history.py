@@ -4,8 +4,7 @@ A run that continues another one must use the same split. Otherwise, the site wo
 has trained on in the earlier run.
 
 The site finds that earlier run without help from the server: its log of sent messages names each model that it has
-scored. Older versions of fedbus kept no records, and split the examples by their position instead of their content. So
-a run that is in the log, but has no record, has a split ``by_position``.
+scored.
 """
 
 from __future__ import annotations
@@ -16,7 +15,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from pydantic import ValidationError
+
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.bus.schemas.values import Frozen
@@ -27,15 +29,20 @@ SPLITS = ".splits"
 """The folder in a site's folder that has a record for each run. Unlike a run's own folder, nobody moves it away."""
 
 
-class _Record(Frozen):
+class SplitRecord(Frozen):
     """The split of a run, and the time at which this record was first written."""
 
     run: str
     since: datetime
     split: Split
 
+    def write(self, path: Path) -> None:
+        """Replace the file of this record."""
+        create_private_folder(path.parent)
+        write_atomically(path, self.model_dump_json().encode())
 
-class _Scored(NamedTuple):
+
+class Scored(NamedTuple):
     """A model that the site has scored, from its log. ``model`` is the SHA-256."""
 
     run: str
@@ -48,24 +55,27 @@ def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str
     """Choose and record a run's split unless it has one, and return the path of the record.
 
     Args:
-        work: the site's work folder for the run. For a new run, it must not exist yet.
+        work: the site's work folder for the run.
         untrained: the SHA-256 of the parameters with which the run's model was built.
     """
-    path = sent_log.parent / SPLITS / f"{work.name.lstrip('.')}.json"
-    if path.exists():
-        return path
-    if work.exists():
-        # Only an earlier version makes a work folder without a record.
-        split = Split(by_position=True)
-    elif origin := _origin([*_scored_models(sent_log)], started, untrained):
-        split = _split_of(origin, path.parent)
-    else:
-        split = Split()
-    # `since` is compared with times in the log, which has only whole seconds.
-    record = _Record(run=started.run, since=datetime.now(UTC).replace(microsecond=0), split=split)
-    create_private_folder(path.parent)
-    write_atomically(path, record.model_dump_json().encode())
+    path = record_file(sent_log.parent, work)
+    if not path.exists():
+        origin = _origin([*scored_models(sent_log)], started, untrained)
+        split = _split_of(origin, sent_log.parent) if origin else Split()
+        # `since` is compared with times in the log, which has only whole seconds.
+        SplitRecord(run=started.run, since=datetime.now(UTC).replace(microsecond=0), split=split).write(path)
     return path
+
+
+def record_file(folder: Path, work: Path) -> Path:
+    """Return the file in a site's folder for the run with this work folder."""
+    return folder / SPLITS / f"{work.name.lstrip('.')}.json"
+
+
+def records_of(folder: Path, run: str) -> dict[Path, SplitRecord]:
+    """Return the records of all runs with this name in a site's folder, oldest first."""
+    records = sorted(((path, _read(path)) for path in (folder / SPLITS).glob("*.json")), key=lambda it: it[1].since)
+    return {path: record for path, record in records if record.run == run}
 
 
 def read_split(run: SiteRun) -> Split:
@@ -82,14 +92,17 @@ def keep_split(run: SiteRun, split: Split) -> None:
         return
     record = _read(run.split_file)
     if record.split != split:
-        write_atomically(run.split_file, record.model_copy(update={"split": split}).model_dump_json().encode())
+        record.model_copy(update={"split": split}).write(run.split_file)
 
 
-def _read(path: Path) -> _Record:
-    return _Record.model_validate_json(path.read_bytes())
+def _read(path: Path) -> SplitRecord:
+    try:
+        return SplitRecord.model_validate_json(path.read_bytes())
+    except ValidationError:
+        raise WrongUsageError(f"cannot read the split in {path.absolute()}", hint="restore it from a backup") from None
 
 
-def _origin(scored: Sequence[_Scored], started: RunStarted, untrained: str) -> _Scored | None:
+def _origin(scored: Sequence[Scored], started: RunStarted, untrained: str) -> Scored | None:
     """Return a log entry of the earlier run that trained this run's base model, or None if the site knows of none."""
     base = started.base_model.sha256
     # Round 0 does not count, because unrelated runs begin with the same untrained model.
@@ -104,25 +117,20 @@ def _origin(scored: Sequence[_Scored], started: RunStarted, untrained: str) -> _
     return entries[-1] if entries else None
 
 
-def _split_of(origin: _Scored, folder: Path) -> Split:
+def _split_of(origin: Scored, folder: Path) -> Split:
     """Return the split with which the site has scored a model.
 
     Several runs can have had the same name, so take the last record of that name from before the log entry.
     """
-    records = [_read(path) for path in folder.glob("*.json")]
-    records = [record for record in records if record.run == origin.run]
-    records.sort(key=lambda record: record.since)
+    records = [*records_of(folder, origin.run).values()]
     earlier = [record for record in records if record.since <= origin.time]
     if earlier:
         return earlier[-1].split
-    # No record is that old, so an older version of fedbus scored the model. If the site was upgraded during that run,
-    # the first record belongs to it, and says which example had which position.
-    if records and records[0].split.by_position:
-        return records[0].split
-    return Split(by_position=True)
+    # The clock was set back, or the record is lost.
+    return records[0].split if records else Split()
 
 
-def _scored_models(sent_log: Path) -> Iterator[_Scored]:
+def scored_models(sent_log: Path) -> Iterator[Scored]:
     """Yield the evaluations in the site's log of sent messages, oldest first."""
     if not sent_log.exists():
         return
@@ -133,7 +141,7 @@ def _scored_models(sent_log: Path) -> Iterator[_Scored]:
             try:
                 entry = json.loads(line)
                 event = entry["message"]["event"]
-                yield _Scored(event["run"], event["round"], event["model"], datetime.fromisoformat(entry["time"]))
+                yield Scored(event["run"], event["round"], event["model"], datetime.fromisoformat(entry["time"]))
             except ValueError, KeyError, TypeError:
                 # A crash or a full disk can leave half a line.
                 continue

@@ -14,6 +14,7 @@ from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.server_features import has_server_features, require_server_features
 from fedbus.tools.sites.audit import SENT_LOG
 from fedbus.tools.sites.audit_text import audit_lines
+from fedbus.tools.sites.folder import open_for_operator
 
 
 def audit(
@@ -33,6 +34,7 @@ def audit(
     folder = out or Path()
     # A folder with the log of sent messages shows that the command runs at a site. Otherwise, ask the broker.
     if not site and (folder / SENT_LOG).is_file():
+        open_for_operator(folder)
         for line in audit_lines(folder):
             typer.echo(escaped(line))
     elif out:

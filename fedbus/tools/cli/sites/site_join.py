@@ -110,6 +110,7 @@ def join(
     from fedbus.bus.schemas.subjects import valid_token
     from fedbus.tools.cli.sites import site_start
     from fedbus.tools.own_code.source import FLOWER
+    from fedbus.tools.sites.folder import open_to_join
     from fedbus.tools.sites.learner import SiteSetup
     from fedbus.tools.sites.protections import Protections
 
@@ -128,6 +129,7 @@ def join(
         has_code=bool(code),
         policy=site_start.policy_with(helpers),
     )
+    open_to_join(out, is_preview=show)
     protections = site_start.with_remembered(given, out, data, forget or ())
     budget = site_start.budget_of(out, epsilon, share_noise)
     if budget and code:

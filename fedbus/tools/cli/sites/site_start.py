@@ -29,13 +29,13 @@ from fedbus.bus.schemas.tokens import id_of
 from fedbus.tools.cli.shared.console import errors
 from fedbus.tools.sites.budget import Ledger, RowBudget
 from fedbus.tools.sites.data_watch import DataWatch
-from fedbus.tools.sites.earlier_protections import earlier_protections
 from fedbus.tools.sites.file_versions import ParsedTables
 from fedbus.tools.sites.full_disk import DiskFullError, wait_for_space
 from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.migration import complete_formats, complete_protections
 from fedbus.tools.sites.opening import first_summary, open_learner
 from fedbus.tools.sites.protections import Protections
-from fedbus.tools.sites.service import check_not_running, serve_site
+from fedbus.tools.sites.service import serve_site
 from fedbus.tools.sites.study_request import reading_lines
 
 
@@ -44,8 +44,7 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
     # Tests can make the site crash at named points. This rejects a misspelt name.
     check_crash_points()
     keep_freed_memory()
-    if address is not None:
-        check_not_running(out)
+    complete_formats(setup)
     setup = replace(setup, parsed=ParsedTables())
     if mapping := protections.values("map"):
         setup = _with_mapping(setup, mapping)
@@ -79,7 +78,7 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
 
 def with_remembered(given: Protections, folder: Path, data: Path, forget: Sequence[str]) -> Protections:
     """Return the protections of this start: those of its options, and those that the site's folder remembers."""
-    remembered = Protections.of_site(folder) or earlier_protections(folder, data, given)
+    remembered = complete_protections(Protections.of_site(folder) or Protections(), given, data)
     return given.added_to(remembered, forget)
 
 

@@ -18,8 +18,9 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.data.wording import one_line
 from fedbus.tools.analysis.terminal_tables import plain_table
 from fedbus.tools.cli.shared.console import console
-from fedbus.tools.sites.audit import SHOWN_DIGEST, check_site_folder
+from fedbus.tools.sites.audit import SHOWN_DIGEST
 from fedbus.tools.sites.budget import Ledger
+from fedbus.tools.sites.folder import open_for_operator
 from fedbus.tools.sites.study_book import INEXACT, SUMMARY, Decision, Request, StudyBook
 
 Folder = Annotated[Path, typer.Option("--out", "-o", file_okay=False, help="The site's folder, as in site join.")]
@@ -111,7 +112,7 @@ def _check_small_cells(book: StudyBook, request: Request) -> None:
 
 
 def _book_in(folder: Path) -> StudyBook:
-    check_site_folder(folder)
+    open_for_operator(folder)
     return StudyBook(folder)
 
 

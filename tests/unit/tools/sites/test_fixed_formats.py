@@ -14,6 +14,7 @@ from fedbus.data.tables.schema import DateColumn, NumberColumn
 from fedbus.statistics.fits.noisy_schedule import ROUNDS
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.migration import complete_formats, migrate
 from fedbus.tools.sites.opening import first_summary
 from fedbus.tools.sites.private.summary import pay_for_summary
 from fedbus.tools.sites.study_request import SiteTerms, summary_request
@@ -105,14 +106,16 @@ def test_a_held_out_file_has_a_format_of_its_own() -> None:
 
 
 @pytest.mark.parametrize(("last", "is_scored"), [(LINES[0], True), ("Total,204.1,,,100", False)])
-def test_a_folder_without_formats_keeps_its_summary_and_scores_only_the_same_held_out_rows(last, is_scored) -> None:
+def test_a_migrated_folder_keeps_its_summary_and_scores_only_the_same_held_out_rows(last, is_scored) -> None:
     summary = paid(HEADER, *LINES, last)
     site = private(HEADER, *LINES, last)
     formula = Asked(site, row_epsilon=2)
     formula.sums(formula.state())
     FORMATS.unlink()
+    migrate(Path())
 
     site = replace(site, budget=RowBudget(Path(), 3))
+    complete_formats(site)
     assert first_summary(site) == summary
     assert (Asked(site, row_epsilon=2).scores(formula.state(ROUNDS)).problem != "kept") == is_scored
 

@@ -141,7 +141,7 @@ def test_a_damaged_record_stops_the_site_and_a_lost_one_comes_from_the_audit_tra
 
 
 def released_folder(limits: str, *studies: dict) -> None:
-    """Write the records of the last version that did not remember its options. tests/upgrade has real ones."""
+    """Write the records of the last version that did not remember its options. tests/stored has real ones."""
     book = StudyBook(Path())
     for number, options in enumerate(studies):
         content = json.dumps({"run": {}, "site": options})

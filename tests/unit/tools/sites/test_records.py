@@ -12,6 +12,7 @@ from fedbus.tools.sites import audit
 from fedbus.tools.sites.audit_text import audit_lines
 from fedbus.tools.sites.doubts import PersonCounts, Reading, classes_to_report, doubts_of
 from fedbus.tools.sites.file_versions import stamp_of
+from fedbus.tools.sites.folder import open_for_operator
 from fedbus.tools.sites.round_files import RoundFiles
 from fedbus.tools.sites.study_book import Request, StudyBook
 from tests.support.builders import config
@@ -50,7 +51,7 @@ def test_the_trail_shows_each_message_that_is_not_routine(tmp_path, to, message,
 
 def test_half_a_line_spoils_no_later_entry(tmp_path: Path) -> None:
     with pytest.raises(WrongUsageError):
-        next(audit_lines(tmp_path))
+        open_for_operator(tmp_path)
     audit.write_note(tmp_path, "refused", by="ada")
     with (tmp_path / audit.SENT_LOG).open("a") as log:
         log.write('[]\n{"note": "refused", "by')

@@ -22,6 +22,7 @@ from fedbus.data.sites.split_rule import Split
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.sites.doubts import doubts_of
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.tools.sites.migration import migrate
 from fedbus.tools.sites.site_data import read_site_examples
 from fedbus.tools.sites.split_history import choose_split, keep_split
 from fedbus.tools.views.real_user import RealUserView, doubts_of_users
@@ -126,6 +127,7 @@ def opened(name: str, base: str = UNTRAINED, *, began_earlier: bool = False) -> 
     work = Path(name, f".work-{name}{base[0]}")
     if began_earlier:
         work.mkdir(parents=True)
+        migrate(Path())
     split_file = choose_split(SENT, work, started, UNTRAINED)
     work.mkdir(parents=True, exist_ok=True)
     return replace(run, started=started, folder=work, split_file=split_file)
