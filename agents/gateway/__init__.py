@@ -10,6 +10,6 @@ a valid token yields a *grant*: its role, and the run, site, helper or researche
 when its token expires or is revoked.
 
 Start with ``web``, which lists every path. A request passes ``transport``, which guards the port, and reaches a handler
-in ``routes``. All handlers share the ``driver``, which runs the core. ``service`` runs the process. ``versions`` refuses
-the programs of another version, and names the ``site_wheel`` that upgrades a site.
+in ``routes``. All handlers share the ``driver``, which runs the core. ``service`` runs the process. ``versions``
+refuses the programs of another version, and names the ``site_wheel`` that upgrades a site.
 """

@@ -58,7 +58,9 @@ class VersionCheck:
         else:
             message = f"this {party} must upgrade fedbus. {await self._how_to_upgrade(party, host)}"
         # Helpers that state no version repeat a request for ever, unless the refusal is about their token.
-        raise AccessRefusedError("role" if party == "helper" and stated == UNSTATED else "version", message)
+        if party == "helper" and stated == UNSTATED:
+            raise AccessRefusedError("role", message)
+        raise AccessRefusedError("version", message)
 
     def _log_once(self, who: str, other: OtherVersion) -> None:
         if (who, other) in self._logged or len(self._logged) >= MAX_LOGGED:

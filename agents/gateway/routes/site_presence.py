@@ -40,7 +40,6 @@ class SitePresence:
         self._bus = driver.bus
         self.summaries: dict[str, Ref] = {}
         self.statuses: dict[str, SiteStatus] = {}
-        self._refused = driver.access.versions.refused_sites
         self._seen_at: dict[str, float] = {}
         """When a gateway last reported each site as connected. All times are those of ``time.monotonic``."""
         self._heard_at = time.monotonic()
@@ -62,13 +61,14 @@ class SitePresence:
         """Return the state of each invited site, with the numbers of runs that it has yet to approve or has refused."""
         runs = self._driver.runs.attendance.values()
         runs_with_problem = Counter((site, problem) for run in runs for site, problem in run.problems.items())
+        refused = self._driver.access.versions.refused_sites
         expired = self._driver.access.table.expired_sites(datetime.now(UTC))
         return [
             SiteState(
                 site=site,
                 state=_state_name(is_valid=is_valid, is_connected=site in connected),
                 expired=site in expired,
-                version=None if site in connected else self._refused.get(site),
+                version=None if site in connected else refused.get(site),
                 summary=self.summaries.get(site),
                 withheld=self.status_of(site).withheld,
                 budget=self.status_of(site).budget,
@@ -125,7 +125,7 @@ class SitePresence:
                     if state.state != "connected":
                         continue
                     self._seen_at[state.site] = now
-                    self._refused.pop(state.site, None)
+                    self._driver.access.versions.refused_sites.pop(state.site, None)
                     # A site that is connected here sends its status and summary directly.
                     if state.site not in here:
                         self.statuses[state.site] = state.status
