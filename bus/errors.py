@@ -240,9 +240,9 @@ class ObjectTimeoutError(FedbusError):
 
 
 class MalformedRecordingError(FedbusError):
-    """A recording is damaged, truncated, too large, or from a later version; the message names the line.
+    """A recording is damaged, truncated or too large; the message names the line.
 
-    Record the run again, or upgrade fedbus.
+    Record the run again.
     """
 
     code = "malformed_recording"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -55,11 +55,11 @@ class Recording:
         content = self._recorded.objects.get(view.fit_result_ref.sha256) if view.fit_result_ref else None
         if content:
             note_result(view, content)
+        self._note_details(view, view.incomplete_evaluations)
         return view
 
     def report(self) -> Report:
         """Return the run's report."""
-        self._note_details(every_round=False)
         if self.view.needs_base_details and (of_base := self._details_of(self.view.base_evaluation)):
             self.view.note_details(0, of_base)
         self.view.result_details = self._details_of(earlier_result(self.view))
@@ -90,24 +90,16 @@ class Recording:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.
             TableUnknownError: There is no table with this name.
         """
-        if name in ("rounds", "classes"):
-            self._note_details(every_round=name == "classes")
+        if name == "classes":
+            self._note_details(self.view, self.view.evaluations.values())
         events = self._recorded.events
         return as_frame(table_of(self.view, name, lambda: users_of_result(self.view, events, self._details)))
 
-    def _note_details(self, *, every_round: bool) -> None:
-        """Load the confusion matrices of evaluations into ``view``, which derives the results by class from them.
-
-        An evaluation's event contains only overall scores, and refers to a stored object with these details. Without
-        ``every_round``, they are loaded only where the event lacks the new model's mean recall, which the view then
-        computes. Details that the recording does not include are skipped.
-        """
-        for round_number, evaluation in self.view.evaluations.items():
-            is_wanted = every_round or evaluation.updated.recall is None
-            if not is_wanted or evaluation.details is None or round_number in self.view.by_class:
-                continue
-            if content := self._recorded.objects.get(evaluation.details.sha256):
-                self.view.note_details(round_number, EvaluationDetails.model_validate_json(content))
+    def _note_details(self, view: RunView, evaluations: Iterable[ModelEvaluated]) -> None:
+        """Give a view the confusion matrices of these evaluations, as far as the recording includes them."""
+        for evaluation in evaluations:
+            if details := self._details_of(evaluation):
+                view.note_details(evaluation.round, details)
 
     @property
     def _details(self) -> EvaluationDetails | None:

@@ -68,7 +68,7 @@ from fedbus.artifacts.manifest import (
     ArtifactManifest,
 )
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
-from fedbus.bus.recording.lines import FORMAT
+from fedbus.bus.recording.migration import FORMAT
 from fedbus.bus.schemas.tokens import Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
 from fedbus.data.image_format import Resizing
@@ -211,7 +211,7 @@ MODULES = {
             "SHORTEST_FIRST_PAUSE_S": ("The same before a round's first update.", SHORTEST_FIRST_PAUSE_S),
             "SHORTEST_SITE_PAUSE_S": ("The same in a run at sites.", SHORTEST_SITE_PAUSE_S),
             "RECURRING": ("Number of tasks or rounds that show which durations are usual.", RECURRING),
-            "NEWEST_FORMAT": ("The format in which fedbus writes recordings.", FORMAT),
+            "NEWEST_FORMAT": ("The format in which fedbus writes recordings.", FORMAT.number),
             "PRIVACY_NOTES": ("The sentences about a run's privacy.", NOTES),
             "BLANK_METRICS": ("Explains why secure aggregation leaves fewer figures.", BLANK_METRICS),
             "LARGEST_LOSS": ("Replaces a loss that is not finite.", LARGEST_LOSS),

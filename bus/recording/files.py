@@ -14,13 +14,13 @@ from pydantic import AwareDatetime, BaseModel, Field, ValidationError
 from pydantic_core import from_json
 
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
+from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.lines import (
-    FORMAT,
     RECORDINGS,
     Header,
     Include,
@@ -31,9 +31,9 @@ from fedbus.bus.recording.lines import (
     numbered_lines,
     object_line,
     parse_header,
-    upgrade_event,
     writing,
 )
+from fedbus.bus.recording.migration import FORMAT, upgrade_event
 from fedbus.bus.schemas.envelope import Stored, event_of
 from fedbus.bus.schemas.object_references import Reference, references
 from fedbus.bus.schemas.payload import Payload
@@ -63,7 +63,7 @@ class RecordingContent:
     include: Include
     events: list[Stored]
     objects: dict[str, bytes]
-    format: int = FORMAT
+    format: int = FORMAT.number
 
 
 @dataclass(frozen=True)
@@ -161,8 +161,8 @@ def load_recording(path: Path) -> RecordingContent:
     """Read a recording. Events of older formats are upgraded, and every object is verified.
 
     Raises:
-        MalformedRecordingError: the file is not a recording, is damaged, incomplete or too large, or has a format that
-            this version cannot read.
+        MalformedRecordingError: the file is not a recording, or is damaged, incomplete or too large.
+        LaterFormatError: a later version of fedbus has written it.
         OSError: the file cannot be read.
     """
     header: Header | None = None
@@ -173,12 +173,14 @@ def load_recording(path: Path) -> RecordingContent:
         try:
             fields = _parsed(line)
             if header is None:
-                header = parse_header(fields)
+                header = parse_header(fields, path)
             elif isinstance(fields, dict) and "event" in fields:
                 events.append(_event(fields, header, events[-1].sequence if events else 0))
             else:
                 ref, data = _object(fields, events)
                 objects[ref.sha256] = data
+        except LaterFormatError:
+            raise
         except (ValueError, RecursionError, FedbusError) as error:
             if header is None and isinstance(error, _NotJsonError | NoHeaderError):
                 raise _no_recording_error(path) from None
@@ -191,7 +193,7 @@ def load_recording(path: Path) -> RecordingContent:
             number,
             f"it ends with {len(events)} of {header.events} events and {len(objects)} of {header.objects} objects",
         )
-    return RecordingContent(header.run, header.contents, events, objects, header.version)
+    return RecordingContent(header.run, header.include, events, objects, header.version)
 
 
 async def read_needed_objects(

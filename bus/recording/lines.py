@@ -2,8 +2,7 @@
 
 Reading has size limits, so that a small compressed file cannot fill the memory.
 
-Events of older formats are upgraded one format at a time. If a change makes old events unreadable, increase ``FORMAT``
-and add the conversion from the previous format to ``Payload.UPGRADES`` of the event.
+``migration.py`` upgrades the lines of earlier formats.
 """
 
 from __future__ import annotations
@@ -23,17 +22,12 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.process.outputs import Output
 from fedbus.bus.recording.gzip_lines import GzipLines
-from fedbus.bus.schemas.envelope import TYPE_PREFIX, Stored
-from fedbus.bus.schemas.payload import payload_of
+from fedbus.bus.recording.migration import FORMAT, upgrade_header
+from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import event_subject
 from fedbus.bus.schemas.values import Name, Ref, RefWithin
 
 RECORDINGS = Output("recording", signature=r'\{"fedbus-recording":')
-FORMAT = 2
-"""The format that this version writes."""
-OLDEST_FORMAT = 1
-"""The oldest format that this version reads."""
-RawEvent = dict[str, Any]
 Include = Literal["view", "summary", "replay", "all"]
 """Which objects a recording contains.
 
@@ -59,74 +53,30 @@ class NoHeaderError(ValueError):
 
 
 class Header(BaseModel):
-    """The first line of a recording.
-
-    Earlier versions refuse an unknown value of ``include``, and ignore unknown fields. So a summary is recorded as
-    ``view`` with an additional field, and they can display it.
-    """
+    """The first line of a recording."""
 
     model_config = ConfigDict(populate_by_name=True)
 
     version: int = Field(alias="fedbus-recording")
     run: Name
-    include: Literal["view", "replay", "all"]
-    summary: bool = Field(default=False, exclude_if=lambda summary: not summary)
+    include: Include
     events: int = Field(ge=0)
     objects: int = Field(ge=0)
 
-    @property
-    def contents(self) -> Include:
-        """Which objects the recording contains."""
-        return "summary" if self.summary else self.include
 
-
-def header_line(run: str, include: Include, events: int, objects: int) -> bytes:
-    """Return the first line of a recording with so many events and objects."""
-    is_summary = include == "summary"
-    header = Header(
-        version=FORMAT,
-        run=run,
-        include="view" if include == "summary" else include,
-        summary=is_summary,
-        events=events,
-        objects=objects,
-    )
-    return header.model_dump_json(by_alias=True).encode() + b"\n"
-
-
-def parse_header(fields: Any) -> Header:
-    """Return the header in a parsed first line.
+def parse_header(fields: Any, path: Path) -> Header:
+    """Return the header in the parsed first line of ``path``.
 
     Raises:
         NoHeaderError: it is not a header.
-        ValueError: this version cannot read the format, or a field is invalid.
+        LaterFormatError: a later version of fedbus has written the recording.
+        ValueError: a field is invalid.
     """
     version = fields.get("fedbus-recording") if isinstance(fields, dict) else None
-    if isinstance(version, int) and version > FORMAT:
-        raise ValueError(f"it has format {version}, this version of fedbus reads up to {FORMAT}: install a newer one")
     if isinstance(version, bool) or not isinstance(version, int) or version < 1:
         raise NoHeaderError
-    return Header.model_validate(fields)
-
-
-def upgrade_event(event: RawEvent, written_in: int) -> RawEvent:
-    """Return an event from a recording in format ``written_in`` as this version would write it.
-
-    Raises:
-        ValueError: the format is too old, or this event cannot be converted.
-        MalformedEventError: the event type is unknown.
-    """
-    if written_in < OLDEST_FORMAT:
-        raise ValueError(f"format {written_in} is older than this version of fedbus can read")
-    type_ = event.get("type")
-    data = event.get("data")
-    if not isinstance(type_, str) or not isinstance(data, dict):
-        # Leave a malformed event as it is. It is refused when it is parsed.
-        return event
-    steps = payload_of(type_.removeprefix(TYPE_PREFIX)).UPGRADES
-    for step in range(written_in, FORMAT):
-        data = steps[step](data) if step in steps else data
-    return event | {"data": data}
+    FORMAT.refuse_later(version, path)
+    return Header.model_validate(upgrade_header(fields))
 
 
 def numbered_lines(path: Path) -> Iterator[tuple[int, bytes]]:
@@ -203,7 +153,8 @@ def line_error(path: Path, line: int, cause: str) -> MalformedRecordingError:
 
 def lines_before_objects(run: str, include: Include, events: Sequence[Stored], objects: int) -> Iterator[bytes]:
     """Yield the lines of a recording's header and events. The caller must add ``objects`` more with ``object_line``."""
-    yield header_line(run, include, len(events), objects)
+    header = Header(version=FORMAT.number, run=run, include=include, events=len(events), objects=objects)
+    yield header.model_dump_json(by_alias=True).encode() + b"\n"
     for stored in events:
         yield b'{"sequence":%d,"time":"%s","subject":"%s","event":%s}\n' % (
             stored.sequence,

@@ -46,7 +46,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import DroppedImage, Score, UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.bus.recording.lines import FORMAT
+from fedbus.bus.recording.migration import FORMAT
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen
@@ -191,7 +191,7 @@ def recordings() -> list[bytes]:
         )
     for ref, body in zip(refs, bodies, strict=True):
         lines.append({"ref": ref.model_dump(), "base64": base64.b64encode(body).decode()})
-    versions: list[dict[str, object]] = [{"fedbus-recording": FORMAT}, {"fedbus-recording": 1}]
+    versions: list[dict[str, object]] = [{"fedbus-recording": FORMAT.number}, {"fedbus-recording": 1}]
     return [b"".join(json.dumps(line).encode() + b"\n" for line in [version | header, *lines]) for version in versions]
 
 

@@ -143,7 +143,7 @@ def test_a_recording_with_the_auc_of_rounded_probabilities_is_accepted(
 
     new = recorded("new.jsonl")
     with monkeypatch.context() as earlier:
-        earlier.setattr("fedbus.agents.core.learning.scores._SATURATED_LOSS", float("inf"))
+        earlier.setattr("fedbus.agents.core.learning.scores.SATURATED_LOSS", float("inf"))
         old = recorded("old.jsonl")
     aucs = [RunView.of(recording.events).evaluations[1].updated.auc or 0 for recording in (old, new)]
     assert abs(aucs[0] - aucs[1]) > 0.005

@@ -32,7 +32,7 @@ MIN_EXAMPLES = 20
 """With fewer examples, a half would say too little about a model."""
 MAX_LOSS = LARGEST_LOSS
 """Upper limit for the cross-entropy of one example in nats, so that a diverged model still has a finite loss."""
-_SATURATED_LOSS = 25.0
+SATURATED_LOSS = 25.0
 """If any example has such a loss, the AUC ranks log-odds instead of probabilities, although that takes longer.
 
 Probabilities round to 1 from log-odds of about 37 on, which causes false ties. A tie changes an AUC only if one of the
@@ -136,8 +136,6 @@ class ModelScores:
         measures_of_halves: the results by class on the selection half and on the report half. No event stores them.
         report_half: the second of these, to be stored in the evaluation's details. None with very many classes.
         report_counts: the confusion matrix on the report half, wherever there is a ``report_half``.
-        by_probability: if the AUC ranked log-odds, the scores from ranking probabilities instead. Earlier versions
-            always did that, so replays of their runs need these scores.
         calibration: predicted against observed outcomes in groups, only for a regression that is fitted from sums.
         unseen: the result on the photos of things that no user has, if the run knows any.
         metrics: further numbers by name, from an own evaluator.
@@ -153,7 +151,6 @@ class ModelScores:
     measures_of_halves: tuple[ClassMeasures, ...] = field(default=(), compare=False)
     report_half: ClassMeasures | None = field(default=None, compare=False)
     report_counts: ClassScores | None = field(default=None, compare=False)
-    by_probability: ModelScores | None = field(default=None, compare=False)
     calibration: tuple[CalibrationGroup, ...] | None = None
     unseen: Tally | None = None
     metrics: Mapping[str, float] = field(default_factory=dict)
@@ -176,11 +173,7 @@ class ModelScores:
 
     def with_predictions(self, predicted: Sequence[int]) -> ModelScores:
         """Return these scores with the predicted class of each example."""
-        return replace(
-            self,
-            by_class=self.by_class.model_copy(update={"predicted": tuple(predicted)}),
-            by_probability=self.by_probability and self.by_probability.with_predictions(predicted),
-        )
+        return replace(self, by_class=self.by_class.model_copy(update={"predicted": tuple(predicted)}))
 
     def for_criterion(self, criterion: Criterion, classes: Sequence[str]) -> tuple[Score, Halves | None]:
         """Return the scores on all examples and on the halves, with the value for the criterion's class if it has one.
@@ -207,14 +200,12 @@ def scores(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScore
 
     NaN and infinite logits count as lower than all others.
     """
-    predicted, example_losses, probabilities = _softmax(logits, labels)
-    found = _scores(predicted, example_losses, probabilities, labels)
-    if example_losses.max() < _SATURATED_LOSS:
-        return found
-    return replace(_scores(predicted, example_losses, log_odds(logits), labels), by_probability=found)
+    predicted, example_losses, probabilities = softmax_results(logits, labels)
+    ranked = probabilities if example_losses.max() < SATURATED_LOSS else log_odds(logits)
+    return scores_of_ranking(predicted, example_losses, ranked, labels)
 
 
-def _scores(
+def scores_of_ranking(
     predicted: Indices, example_losses: NDArray[np.float64], ranked: NDArray[np.float64], labels: NDArray[np.int64]
 ) -> ModelScores:
     """Return the scores on all examples and on the halves. The AUC orders the examples by ``ranked`` [n, classes]."""
@@ -295,11 +286,11 @@ def tally(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> Tally:
 
 def losses(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
     """Return each example's cross-entropy in nats, without label smoothing, of logits [n, classes] for labels [n]."""
-    _, example_losses, _ = _softmax(logits, labels)
+    _, example_losses, _ = softmax_results(logits, labels)
     return example_losses
 
 
-def _softmax(
+def softmax_results(
     logits: NDArray[np.float32], labels: NDArray[np.int64]
 ) -> tuple[Indices, NDArray[np.float64], NDArray[np.float64]]:
     """Return each example's predicted class [n], its cross-entropy [n], and its probabilities [n, classes]."""

@@ -132,7 +132,7 @@ class AsynchronousRound(RoundState):
         if is_assigned and counted + len(self.excluded) >= possible_updates:
             # Every task has an update or can no longer get one, so waiting would add nothing.
             if counted < fewest:
-                return self._fail(counted, needed=fewest)
+                return self.failure(counted, needed=fewest)
             return self._close("all", self._last_counted)
         if is_assigned and counted >= self.planned.quorum:
             return self._close("quorum", self._last_counted)
@@ -145,7 +145,7 @@ class AsynchronousRound(RoundState):
         if (extended := self._extended(now)) is not None:
             return extended
         if counted < fewest:
-            return self._fail(counted, needed=fewest, is_late=True)
+            return self.failure(counted, needed=fewest, is_late=True)
         return self._close("deadline", self._last_counted) if is_assigned else None
 
     @property

@@ -75,7 +75,6 @@ class RoundState:
         helper_replies: the helpers' checks and sums so far; None unless the run is protected.
         rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
         outlier_rule: a stricter rule for outliers, if the run has one.
-        excuses_impossible: whether the round can close without a few updates whose values are impossible.
         waits_for_all: whether the round has no deadline, because nobody can stand in for its users. The gateway
             abandons the tasks of absent ones.
         tasks: users who were assigned a task.
@@ -109,7 +108,6 @@ class RoundState:
     helper_replies: HelperReplies | None = None
     rejects_outliers: bool = False
     outlier_rule: OutlierRule | None = None
-    excuses_impossible: bool = True
     waits_for_all: bool = False
     while_labelling: bool = False
     dropped: set[str] = field(default_factory=set)
@@ -313,10 +311,10 @@ class RoundState:
         quorum = self.planned.quorum
         # Fail at once if abandoned tasks have put the quorum out of reach.
         if self.rejections.abandoned and self.planned.users - len(self.excluded) < quorum:
-            return self._fail(counted)
+            return self.failure(counted)
         # If every user is counted or excluded, waiting cannot bring another update.
         if counted + len(self.excluded) >= self.planned.users:
-            return self._close("all") if counted and counted + self._excused >= quorum else self._fail(counted)
+            return self._close("all") if counted and counted + self.excused >= quorum else self.failure(counted)
         if self.waits_for_all:
             return None
         latest = self._latest_time(now)
@@ -326,14 +324,14 @@ class RoundState:
             return None
         if counted >= quorum:
             return self._close("deadline")
-        return self._extended(now) or self._fail(counted, is_late=True)
+        return self._extended(now) or self.failure(counted, is_late=True)
 
     @property
-    def _excused(self) -> int:
+    def excused(self) -> int:
         """The updates with impossible values that count towards the quorum. Otherwise one client could fail the run."""
         assert self.planned is not None
         impossible = sum(rejection.code == "magnitude" for rejection in self.rejections.by_sequence.values())
-        return min(impossible, self.planned.users // FOR_EACH_HOSTILE) if self.excuses_impossible else 0
+        return min(impossible, self.planned.users // FOR_EACH_HOSTILE)
 
     def _latest_time(self, now: datetime) -> datetime:
         """Return the later of the local and the broker's time. A clock that is behind must not keep the round open."""
@@ -419,7 +417,7 @@ class RoundState:
             sizes[user] = UpdateSize(fresh_norm, examples, pending.weight, trained)
         return sizes
 
-    def _fail(self, counted: int, *, needed: int | None = None, is_late: bool = False) -> RoundFailed:
+    def failure(self, counted: int, *, needed: int | None = None, is_late: bool = False) -> RoundFailed:
         """Return the event for the failed round. ``needed`` replaces the quorum; ``is_late`` blames the deadline.
 
         Replays compare its reason only up to the first semicolon. The numbers of accepted and needed updates must

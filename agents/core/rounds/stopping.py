@@ -119,14 +119,9 @@ class StopRule:
 
         The sites that remain may be the easy ones. So the target counts only if no site that has scored before is away.
         """
-        reached = "" if self._has_lost_a_site else self._reached_target
-        reason = reached or self._stalled
+        reached = "" if self._has_lost_a_site else self.reached_target
+        reason = reached or self.stalled
         return reason + self._absences if reason else ""
-
-    @property
-    def released_reason(self) -> str:
-        """The ``reason`` that earlier releases gave, which ignored absent sites. Replays of their runs need it."""
-        return self._reached_target or self._stalled
 
     @property
     def missed_target(self) -> str:
@@ -134,7 +129,7 @@ class StopRule:
         target = self.config.stop_at
         if target is None:
             return ""
-        if self._reached_target:
+        if self.reached_target:
             return f"the target of {target:g} does not count as reached, because a site is away{self._absences}"
         return f"{self._name} has not reached the target of {target:g} {self._examples}"
 
@@ -144,7 +139,7 @@ class StopRule:
         return self._gains.get(self._latest.users) if self._latest else None
 
     @property
-    def _reached_target(self) -> str:
+    def reached_target(self) -> str:
         """The reason to stop if the best value meets ``stop_at``, or else an empty text."""
         best = self._best
         target = self.config.stop_at
@@ -154,7 +149,7 @@ class StopRule:
         return f"{subject} the target of {target:g}: {self._name} is {best.value:.4g} {self._examples}"
 
     @property
-    def _stalled(self) -> str:
+    def stalled(self) -> str:
         """The reason to stop if ``stop_after`` rounds had no gain, or else an empty text."""
         best = self._best
         patience = self.config.stop_after

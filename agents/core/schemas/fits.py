@@ -244,7 +244,7 @@ class Trend(Frozen):
 
 
 class FitAnswer(Frozen):
-    """A site's answer to a fit. With noise, it has only ``asks``. Sites of earlier versions do not send it."""
+    """A site's answer to a fit. With noise, it is empty."""
 
     min_count: Count = Field(description="the site's --min-count")
     remarks: tuple[Remark, ...] = Field(default=(), max_length=MAX_REMARKS, description="those that stop it come first")
@@ -258,7 +258,7 @@ class FitAnswer(Frozen):
     trends: tuple[Trend, ...] = optional((), "to notice reversed outcomes; none under masks", max_length=MAX_TRENDS)
     guards_label: bool = optional(False, "with a shared minimum: true if the total's label must not be nearly constant")
     counts_persons: bool = optional(False, "true if its persons have several rows, so that its minimum counts them")
-    asks: bool = optional(False, "true unless the site's version guesses at cells that allow two readings")
+    asks: bool = optional(False, "only in stored events: true if the site did not guess at unclear cells")
     stops_for_doubts: bool = optional(False, "true unless its version only warns of doubts, and shares the intercept")
     has_clusters: bool = optional(False, "true if so many rows repeat a person that a linear fit clusters its errors")
     ids: Ids | None = optional(
@@ -267,7 +267,7 @@ class FitAnswer(Frozen):
     labels: tuple[CodedLabels, ...] = optional((), "for comparing the sites' codes", max_length=MAX_CODED_LABELS)
 
 
-NOISY_ANSWER = FitAnswer(min_count=0, asks=True)
+NOISY_ANSWER = FitAnswer(min_count=0)
 
 
 class Effect(Frozen):

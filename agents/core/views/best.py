@@ -2,8 +2,7 @@
 
 The round is selected on one half of the held-out examples, and its score is measured on the other half. Measured on the
 examples of the selection, the best score would usually be a little higher than that on new examples, and more so the
-more rounds there were to choose from. This is still the case for runs with few held-out examples, and for those that an
-earlier version of fedbus evaluated.
+more rounds there were to choose from. This is still the case for evaluations without halves, as with few examples.
 
 In a run at sites, each site measures the models on its own examples. Only rounds that the same sites have scored can be
 compared then.
@@ -128,8 +127,8 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
 def _competes(entry: ScoredRound) -> bool:
     """Return whether a round can be ranked."""
-    # Earlier versions of the server measured an accuracy, but no measures such as F1. Their rounds still compete: all
-    # have the merit minus infinity, so the loss decides.
+    # The server's scores can lack the criterion, such as the recall of a class without held-out examples. These rounds
+    # still compete: all have the merit minus infinity, so the loss decides.
     # This exception does not cover the scores of sites, nor a metric of own code, which has a ``direction``.
     may_lack_value = not entry.users and not entry.criterion.direction and entry.score.accuracy is not None
     return entry.is_step or may_lack_value or entry.criterion.value(entry.score) is not None

@@ -140,8 +140,10 @@ class LineReader {
       throw new CheckError(NOT_A_RECORDING);
     }
     const { 'fedbus-recording': format, run, events } = parseJson(line, header, 'line 1');
-    if (format > NEWEST_FORMAT)
-      throw new CheckError(`the recording has format ${format}, which needs a newer version of fedbus`);
+    if (format > NEWEST_FORMAT) {
+      const readable = `this version of fedbus reads up to ${NEWEST_FORMAT}`;
+      throw new CheckError(`the recording has format ${format}, and ${readable}. Upgrade fedbus`);
+    }
     this.#remaining = events;
     return new Playback(run);
   }

@@ -32,7 +32,7 @@ describe('a recording', () => {
     ['a missing end', lines.slice(0, 9).join('\n'), 'cut off'],
     ['half a line', lines.join('\n').slice(0, 5_000), 'cut off'],
     ['a line that is not an event', [lines[0], '{"sequence":0}', ''].join('\n'), 'line 2'],
-    ['a later format', `${JSON.stringify({ 'fedbus-recording': 99, run: 'a', events: 0 })}\n`, 'newer version'],
+    ['a later format', `${JSON.stringify({ 'fedbus-recording': 99, run: 'a', events: 0 })}\n`, 'Upgrade fedbus'],
   ])('with %s is rejected with a reason', async (_, text, words) => {
     await expect(readRecording(blob(text))).rejects.toThrow(words);
   });

@@ -31,8 +31,7 @@ class SharedMinimumFit(Fit[Contributor]):
     """Puts a round of counts before the rounds of ``exact``.
 
     Args:
-        guards_label: whether a nearly constant label stops it. Released sites do not ask for that, so that their
-            recordings replay.
+        guards_label: whether a nearly constant label stops it. The sites' joins ask for that.
         counts_persons: whether a site has persons with several rows.
     """
 

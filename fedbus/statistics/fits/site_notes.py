@@ -6,9 +6,9 @@ All sites get the result, so a note on data counts the sites instead of naming t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 
-from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark, RemarkKind
+from fedbus.agents.core.schemas.fits import ON_RULES, WARNING, FitAnswer, FitResult, Remark
 from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.statistics.fits.model import TableModel
 
@@ -17,13 +17,12 @@ _SHOWN_NAMES = 20
 
 
 def with_site_notes(result: FitResult, answers: Mapping[str, FitAnswer | None]) -> FitResult:
-    """Return the result with further notes, and all warnings first."""
-    remarks = defaultdict[RemarkKind, list[Remark]](list)
-    for answer in filter(None, answers.values()):
-        for remark in answer.remarks:
-            remarks[remark.kind].append(remark)
-    notes = [*result.notes, *_on_remarks(remarks)]
-    notes.sort(key=lambda note: not note.startswith(WARNING))
+    """Return the result with a note on any invalid values, and all warnings first."""
+    remarks = [remark for answer in filter(None, answers.values()) for remark in answer.remarks]
+    notes = sorted(result.notes, key=lambda note: not note.startswith(WARNING))
+    invalid_values = [remark for remark in remarks if remark.kind == "missing_misfits"]
+    if invalid_values:
+        notes.append(f"Values that are invalid under the schema count as missing: {remarked_columns(invalid_values)}.")
     return result.model_copy(update={"notes": tuple(notes)})
 
 
@@ -41,20 +40,6 @@ def with_title_for_sites(result: FitResult, model: TableModel) -> FitResult:
     if model.fit != "linear" or basis is None or basis.has_site_intercepts or not basis.has_intercept:
         return result
     return result.model_copy(update={"title": f"{result.title}, {NOT_ADJUSTED.format(site=model.site_noun)}"})
-
-
-def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
-    # Only recordings have this remark. Today the doubt stops a fit.
-    if repeated := remarks["repeated"]:
-        inputs = [remark for remark in repeated if remark.column]
-        remove = f" Remove their number from the schema: {remarked_columns(inputs)}." if inputs else ""
-        yield (
-            f"{WARNING}A column's values recur like those of persons at {number_of(len(repeated), 'sites')}, whose log "
-            "names it. If they are persons, the intervals may be far too small: the site then has to give that column "
-            f"a name such as patient_id.{remove}"
-        )
-    if invalid_values := remarks["missing_misfits"]:
-        yield f"Values that are invalid under the schema count as missing: {remarked_columns(invalid_values)}."
 
 
 def remarked_columns(remarks: list[Remark]) -> str:

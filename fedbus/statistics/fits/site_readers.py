@@ -10,23 +10,8 @@ from fedbus.agents.core.schemas.fits import FitAnswer, Remark
 from fedbus.data.tables.label_meanings import digest_of
 from fedbus.data.wording import quoted, some_of
 
-UPGRADE = "docs/sites/join.md#upgrade"
 _SHOWN_NAMES = 20
 Answers = Mapping[str, FitAnswer | None]
-
-
-def guessing_sites(answers: Answers) -> list[str]:
-    """Return the sites whose version reads a cell with two meanings without asking."""
-    return sorted(site for site, answer in answers.items() if not (answer and answer.asks))
-
-
-def on_guesses_at(sites: str) -> str:
-    """Return the warning about the reader of c3590a83f and earlier commits."""
-    return (
-        f"The earlier version of fedbus at {sites} may have misread values, which would make the results wrong. It "
-        "guesses the century of two-digit years, merges words that differ only in case, counts - as missing, does not "
-        f"compare value labels with codes, and misses thresholds with 32-bit numbers. To upgrade, see {UPGRADE}."
-    )
 
 
 def on_other_labels(answers: Answers, names: Mapping[str, Mapping[float, str]]) -> list[str]:

@@ -8,13 +8,12 @@ from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.data.wording import number_of, one_line, some_of
 from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.site_notes import remarked_columns
-from fedbus.statistics.fits.site_readers import on_other_labels
+from fedbus.statistics.fits.site_readers import label_conflicts, on_other_labels
 from fedbus.statistics.studies.descriptions.curves import without_tests
-from fedbus.statistics.studies.differences import differences_in
+from fedbus.statistics.studies.differences import differences_in, stopped_columns
 from fedbus.statistics.studies.doubts import doubts_in_words, is_among
 from fedbus.statistics.studies.expressions import columns_of
 from fedbus.statistics.studies.method import method_sentences
-from fedbus.statistics.studies.misread_columns import misread_columns
 from fedbus.statistics.studies.model import Cause, SetAside, StudyModel
 from fedbus.statistics.studies.models.level_counts import with_level_counts
 from fedbus.statistics.studies.plan import (
@@ -48,7 +47,8 @@ _ALL_ROWS = 'To describe visits or other rows instead, add: rows = "all".'
 
 def conclusion_of(study: StudyModel, aside: SetAside, run: Circumstances) -> StudyResult:
     """Return the result of a study whose analyses have all ended."""
-    misread = misread_columns(study.plan, run.answers, run.warnings)
+    misread = stopped_columns(study.plan, run.answers.values(), run.warnings)
+    misread |= label_conflicts(run.answers, in_plan=True)
     results = tuple(_result_of(study, index, run, misread) for index in range(len(study.analyses)))
     names = {
         index: entry.name
@@ -96,8 +96,7 @@ def _unless_persons_recur(
         site
         for site, answer in run.answers.items()
         for remark in answer.remarks
-        # The recordings of earlier versions have results despite this remark.
-        if remark.kind == "repeated" and index in remark.analyses and answer.stops_for_doubts
+        if remark.kind == "repeated" and index in remark.analyses
     ]
     if sites and entry.rows is None:
         cause = f"At {some_of(sites, SHOWN_SITES)}, persons have several rows, and would count once for each."

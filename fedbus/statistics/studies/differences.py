@@ -39,6 +39,12 @@ def stopping(doubts: Iterable[ColumnDoubt], warnings: Sequence[str]) -> Iterator
     return (doubt for doubt in doubts if doubt.stops and not is_among(doubt, warnings))
 
 
+def stopped_columns(plan: StudyPlan, answers: Iterable[FitAnswer], warnings: Sequence[str] = ()) -> dict[str, str]:
+    """Return the reason for each column whose differences stop its analyses. ``warnings`` are those of the start."""
+    doubts = differences_in(plan, answers, [column.name for column in plan.columns])
+    return {doubt.column: doubt.refusal(in_plan=True) for doubt in stopping(doubts, warnings)}
+
+
 def differences_among(columns: Sequence[str], answers: Iterable[FitAnswer]) -> Iterator[ColumnDoubt]:
     """Yield the gravest doubt about each of the columns to whose indices the outlines refer."""
     by_column = defaultdict[int, list[ColumnOutline]](list)

@@ -11,6 +11,7 @@ from fedbus.bus.interface import Objects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 from fedbus.statistics.studies.results import StudyResult
+from fedbus.tools.views.migration import with_warning_if_early
 from fedbus.tools.views.run import RunView
 
 
@@ -35,7 +36,7 @@ def result_in(events: Iterable[Stored]) -> Ref | None:
 def note_result(view: RunView, content: bytes) -> None:
     """Give a view the object to which its ``fit_result_ref`` refers."""
     if view.has.study:
-        view.study_result = StudyResult.model_validate_json(content).with_warning_if_early()
+        view.study_result = with_warning_if_early(StudyResult.model_validate_json(content))
     else:
         view.fit_result = FitResult.model_validate_json(content)
 

@@ -11,7 +11,6 @@ from pydantic import ValidationError
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
-from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_engine
 from fedbus.artifacts.engines.runtimes import machine_runtime, onnx_runtime
 from fedbus.artifacts.fit_manifest import FitManifest
@@ -24,6 +23,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.statistics.fit_examples import FitScorer
 from fedbus.tools.analysis.replay import HeldOut, find_object
+from fedbus.tools.analysis.replay.earlier_rules import ScorerOfBothRankings
 from fedbus.tools.analysis.replay.recorded import Objects, first_start
 
 
@@ -111,7 +111,7 @@ def opened_held_out(started: RunStarted, objects: Objects, events: Sequence[Stor
             write_atomically(paths[role], find_object(objects, file.ref), durable=False)
         engine = open_engine(manifest, paths, choice=choice, with_runtime=machine_runtime() in _runtimes(events))
         classes = manifest.model.classes
-        scorer = HeldOutScorer(
+        scorer = ScorerOfBothRankings(
             engine,
             task_type,
             examples,

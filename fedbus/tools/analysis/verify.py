@@ -45,7 +45,8 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.analysis.replay.dispatching import DispatcherReplay
-from fedbus.tools.analysis.replay.dry_run import DryRun, as_in_version_of
+from fedbus.tools.analysis.replay.dry_run import DryRun
+from fedbus.tools.analysis.replay.earlier_rules import without_later_fields
 from fedbus.tools.analysis.replay.evaluations import EvaluatorReplay
 from fedbus.tools.analysis.replay.helpers import replay_helpers
 from fedbus.tools.analysis.replay.outcome import Replay
@@ -240,7 +241,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
                 # Two results of a fit with equal numbers in other bytes are no difference.
                 if await driver.agrees_with(data.fit, recomputed_event.fit):
                     recomputed_event = recomputed_event.model_copy(update={"fit": data.fit})
-                found += _contradictions(stored, as_in_version_of(data, recomputed_event))
+                found += _contradictions(stored, without_later_fields(recomputed_event, data))
         elif has_updates and isinstance(data, RoundFailed) and data.code == "unusable_sum":
             # The aggregator claims that the round's sum gave no model. Aggregate it again to check that claim.
             decided = await driver.last_event(aggregator.run.round(data.round))

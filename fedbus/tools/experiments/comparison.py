@@ -36,8 +36,8 @@ from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.preparer import RunPreparer
 
 MIXED_BEST = (
-    "An earlier version of fedbus recorded some of the runs. It measured the best accuracy on the examples that chose "
-    "the round, which makes these runs look better. Compare the metric final instead."
+    "Some of the runs have no test split. Their best accuracy was measured on the examples that chose the round, which "
+    "makes them look better. Compare the metric final instead."
 )
 
 
@@ -139,10 +139,7 @@ class MethodComparison:
             return "no user has a local test example, so there is nothing to compare: use more examples per user"
         if self.measure.kind in ("megabytes", "seconds"):
             return f"a central baseline has no {self.measure.kind}, so there is nothing to compare"
-        return (
-            f"the runs have no {self.measure.criterion} to compare: use more test examples, or simulate them anew "
-            "if an earlier version of fedbus recorded them"
-        )
+        return f"the runs have no {self.measure.criterion} to compare: use more test examples, or simulate them again"
 
     @property
     def metric(self) -> Measure:
@@ -234,7 +231,6 @@ class MethodComparison:
         is_central = any(scores.is_central for scores in self.finished)
         if not is_central and any(pair.first.dataset != pair.second.dataset for pair in self.pairs):
             notes.append("A and B train on different examples, so the same seed does not make their results similar.")
-        # Runs measure their best round on the report half, but older recordings do not.
         if self.measure == BEST and len({run.is_on_half(BEST) for run in self.finished}) > 1:
             notes.append(MIXED_BEST)
         if self.measure != USERS and has_personal:

@@ -32,12 +32,15 @@ from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.contents import scores_complete_rows
 from fedbus.agents.core.views.wording import DEFAULT_WORDING, wording_of
 from fedbus.bus.errors import FedbusError, MalformedRecordingError
-from fedbus.bus.recording.lines import line_error, numbered_lines, parse_header, upgrade_event
+from fedbus.bus.formats import LaterFormatError
+from fedbus.bus.recording.lines import line_error, numbered_lines, parse_header
+from fedbus.bus.recording.migration import upgrade_event
 from fedbus.bus.schemas.envelope import Stored, event_of
 from fedbus.tools.analysis.replay.recorded import first_start
 from fedbus.tools.experiments.run_scores import Curve, RunScores, size_of
 from fedbus.tools.experiments.user_scores import read_users
 from fedbus.tools.views.cost import COST_EVENTS, RunCost
+from fedbus.tools.views.migration import with_class_means
 from fedbus.tools.views.user_results import NoUserResultsError, user_results
 
 _NEEDED_TYPES = {event.TYPE.encode() for event in (*COST_EVENTS, ModelEvaluated, RunFinished)}
@@ -59,6 +62,7 @@ def read_scores(path: Path) -> RunScores:
 
     Raises:
         MalformedRecordingError: the file is damaged, or its run has not finished.
+        LaterFormatError: a later version of fedbus has written it.
         OSError: the file cannot be read.
     """
     reader = _RecordingReader()
@@ -95,13 +99,15 @@ class _RecordingReader:
         for number, line in numbered_lines(path):
             try:
                 if header is None:
-                    header = parse_header(from_json(line))
+                    header = parse_header(from_json(line), path)
                 elif found := _OBJECT.match(line, 0, LINE_HEAD_BYTES):
                     self._add_object(found[1].decode(), line)
                 else:
                     found = _TYPE.search(line, 0, LINE_HEAD_BYTES)
                     if found and found[1] in self._wanted_types:
                         self._add_event(line, header.version)
+            except LaterFormatError:
+                raise
             except (ValueError, KeyError, TypeError, FedbusError) as error:
                 raise line_error(path, number, str(error)) from None
 
@@ -131,6 +137,11 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     payloads = [stored.event.data for stored in events]
     started = next(data for data in payloads if isinstance(data, RunStarted))
     evaluated = {data.round: data for data in payloads if isinstance(data, ModelEvaluated)}
+    details_by_round = {}
+    for number, data in evaluated.items():
+        if data.details and data.details.sha256 in details:
+            details_by_round[number] = details[data.details.sha256]
+            evaluated[number] = with_class_means(data, details_by_round[number], started)
     config = started.config
     last = evaluated[max(evaluated)]
     base_round, _ = rounds_in(last)
@@ -153,10 +164,6 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
             values[number] = {criterion: criterion.value(score) for criterion in criteria}
         return _curves(values, length)
 
-    details_by_round = {}
-    for number, data in evaluated.items():
-        if data.details and data.details.sha256 in details:
-            details_by_round[number] = details[data.details.sha256]
     newest = details_by_round.get(last.round)
     of_classes = _ClassScores(examples={}, curves={}, reported={})
     by_user = []
@@ -234,8 +241,8 @@ def _class_scores(details_by_round: Mapping[int, EvaluationDetails], last_round:
 
 
 def _by_class(classes: Sequence[str], measures: ClassMeasures) -> dict[Criterion, float | None]:
-    """Return the measures of each class, and their means, which the events of earlier versions lack."""
-    values: dict[Criterion, float | None] = {Criterion(measure): mean for measure, mean in measures.means().items()}
+    """Return the measures of each class."""
+    values = {}
     for measure in CLASS_MEASURES:
         for name, value in zip(classes, getattr(measures, measure), strict=False):
             values[Criterion(measure, name)] = value

@@ -47,6 +47,7 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.views.classes import ClassResults
 from fedbus.tools.views.cost import RunCost
+from fedbus.tools.views.migration import lacks_class_means, with_class_means
 from fedbus.tools.views.real_user import RealUserView
 from fedbus.tools.views.round import RoundView
 from fedbus.tools.views.visitors import VisitorsView
@@ -228,6 +229,13 @@ class RunView(RunPhase):
         return {number: evaluation for number, evaluation in by_round.items() if evaluation is not None}
 
     @property
+    def incomplete_evaluations(self) -> list[ModelEvaluated]:
+        """The evaluations that get some of their scores only from ``note_details``."""
+        if self.started is None:
+            return []
+        return [data for data in self.evaluations.values() if lacks_class_means(data, self.started)]
+
+    @property
     def newest_evaluation(self) -> ModelEvaluated | None:
         """The evaluation of the last evaluated round that ``is_kept``, which can be round 0."""
         return next((data for data in reversed(self.evaluations.values()) if self.is_kept(data.round)), None)
@@ -383,6 +391,20 @@ class RunView(RunPhase):
             self.by_class[number] = ClassResults.of(self.by_class[0].names, details.updated)
             if number == 0:
                 self.base_ranked = details.ranked
+            self._complete_evaluation(number, details)
+
+    def _complete_evaluation(self, number: int, details: EvaluationDetails) -> None:
+        assert self.started is not None
+        stored = self.rounds[number].evaluation if number else self.base_evaluation
+        if stored is None or not lacks_class_means(stored, self.started):
+            return
+        evaluated = with_class_means(stored, details, self.started)
+        if self.base == stored.base:
+            self.base = evaluated.base
+        if number:
+            self.rounds[number].evaluation = evaluated
+        else:
+            self.base_evaluation = evaluated
 
     def _accepts(self, data: Payload) -> bool:
         """Return whether an event belongs to the run in its present state. The class docstring has the rules."""

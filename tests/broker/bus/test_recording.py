@@ -14,7 +14,6 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, MalformedRecordingError, ObjectMissingError
 from fedbus.bus.recording.files import load_recording, record
-from fedbus.bus.recording.lines import FORMAT
 from fedbus.bus.schemas.values import Ref, RefWithin
 from tests.broker.bus.conftest import failed
 from tests.support.builders import ref_of, submitted
@@ -126,7 +125,6 @@ def changed(key: str, value: object) -> Callable[[list[dict[str, object]]], obje
 
 
 DAMAGES: dict[str, tuple[Callable[[list[dict[str, object]]], object], str]] = {
-    "a later version": (changed("fedbus-recording", FORMAT + 1), f"line 1: it has format {FORMAT + 1}"),
     "no header": (lambda lines: lines.pop(0), "is not a recording: it does not begin with the header"),
     "a missing event": (lambda lines: lines.pop(2), "4 of 5 events"),
     "a missing object": (lambda lines: lines.pop(), "5 of 6 objects"),

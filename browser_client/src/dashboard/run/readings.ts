@@ -193,7 +193,7 @@ function meanOfSites(
 function ofClasses(evidence: Evidence): Reading[] {
   const { view, shown, baseName } = evidence;
   if (evidence.details === null || !view.has.classes) return [];
-  // An earlier version has counted the classes only among all test examples, which the labels then name.
+  // Without counts on the test split, use those among all test examples, which the labels then name.
   const details = detailsOfResult(evidence) ?? evidence.details;
   const isOnSplit = details !== evidence.details;
   const classes = measuredClasses(details, 'updated');

@@ -15,7 +15,7 @@ export const SHORTEST_SITE_PAUSE_S = 60;
 /** Number of tasks or rounds that show which durations are usual. */
 export const RECURRING = 3;
 /** The format in which fedbus writes recordings. */
-export const NEWEST_FORMAT = 2;
+export const NEWEST_FORMAT = 3;
 /** The sentences about a run's privacy. */
 export const PRIVACY_NOTES = {
   simulated: 'This run only simulates privacy, with no protection: its seed determines masks and noise.',

@@ -10,7 +10,6 @@ from pydantic import Field
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import one_line
 from fedbus.statistics.fits.interface import StudyOutcome
-from fedbus.statistics.fits.site_readers import on_guesses_at
 from fedbus.statistics.studies.plan import StudyPlan
 from fedbus.statistics.studies.results.comparisons import CalibrationResult, SiteEffectsResult, ValidationResult
 from fedbus.statistics.studies.results.descriptions import BaselineResult, CurvesResult, FlowResult
@@ -50,11 +49,10 @@ class StudyResult(StudyOutcome):
         method = *self.method[:1], f"{_ON_VERSION} {version}.", *self.method[1:]
         return self.model_copy(update={"method": method})
 
-    def with_warning_if_early(self) -> StudyResult:
-        """Add the warning about its sites' reader to a result of c3590a83f, which names no version."""
-        if any(sentence.startswith(_ON_VERSION) for sentence in self.method):
-            return self
-        return self.model_copy(update={"warnings": (on_guesses_at("the sites of this study"), *self.warnings)})
+    @property
+    def names_version(self) -> bool:
+        """Whether its methods say which fedbus has computed it. Those of c3590a83f do not."""
+        return any(sentence.startswith(_ON_VERSION) for sentence in self.method)
 
     @property
     def refused(self) -> dict[str, RefusedResult]:

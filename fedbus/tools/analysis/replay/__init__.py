@@ -7,7 +7,7 @@ aggregation needs no secret either: its helpers publish the sum of the clients' 
 Each agent has a replay class, whose ``check`` gets every event in order and adds its differences to one ``Replay``.
 Read ``replay_run`` below first, which combines these classes. Then open ``outcome.py``, and ``rounds.py`` for the
 aggregator. The others are in ``dispatching.py``, ``single_events.py`` (the gateway), ``labelling.py``, ``helpers.py``,
-and ``evaluations.py`` and ``pooling.py`` (the evaluator).
+and ``evaluations.py`` and ``pooling.py`` (the evaluator). What only old recordings need is in ``earlier_rules.py``.
 
 A ``check`` that returns an ``EventOrReason`` gives the event that the agent's rules demand in place of the recorded
 one, or the reason why they demand none. If it cannot judge an event, it returns the very payload that it got.

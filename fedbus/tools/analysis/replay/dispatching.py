@@ -25,6 +25,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.tools.analysis.replay import earlier_rules
 from fedbus.tools.analysis.replay.dry_run import DryRun
 from fedbus.tools.analysis.replay.outcome import EventOrReason, Replay
 from fedbus.tools.analysis.replay.recorded import Objects
@@ -136,23 +137,12 @@ class DispatcherReplay:
             return expected.model_copy(update={"reason": data.reason}) if has_same_cause else expected
         if isinstance(expected, RoundPlanned) and isinstance(data, RoundPlanned):
             self._check_spec(data, stored.sequence, outcome)
-            # The deadline depends on the dispatcher's clock. Older dispatchers set no bound on the values in an update.
-            bound = expected.largest_value if data.largest_value else data.largest_value
-            return expected.model_copy(update={"spec": data.spec, "deadline": data.deadline, "largest_value": bound})
-        if isinstance(data, RunFinished) and data.reason and self.state.started.config.sites:
-            # The run may have stopped early under the rules of an older fedbus.
-            return self._end_as_released(data) or expected
+            expected = earlier_rules.without_later_bound(expected, data)
+            # The deadline depends on the dispatcher's clock.
+            return expected.model_copy(update={"spec": data.spec, "deadline": data.deadline})
+        if isinstance(data, RunFinished):
+            return earlier_rules.end_despite_absent_sites(self.state, data) or expected
         return expected
-
-    def _end_as_released(self, recorded: RunFinished) -> RunFinished | None:
-        """Return the end of a run at sites if an earlier release would have stopped it for the recorded reason.
-
-        The rules for early stopping in those releases took no notice of absent sites.
-        """
-        if recorded.reason != self.state.stop.released_reason:
-            return None
-        final_model = self.state.newest_model(recorded.rounds + 1)
-        return recorded.model_copy(update={"status": "completed", "final_model": final_model})
 
     def _check_spec(self, planned: RoundPlanned, sequence: int, outcome: Replay) -> None:
         """Compare the settings of a round's tasks, if the recording has the object that ``round.planned`` names."""
@@ -166,8 +156,7 @@ class DispatcherReplay:
         except ValidationError:
             spec = None
         if spec is not None:
-            # Do not compare the optimizer. Older dispatchers built its graph from artifacts, which may be missing.
-            expected = expected.model_copy(update={"optimizer": spec.optimizer})
+            expected = earlier_rules.with_recorded_optimizer(expected, spec)
         outcome.compare(sequence, "dispatcher", f"the spec of round {planned.round}", spec, expected)
 
 

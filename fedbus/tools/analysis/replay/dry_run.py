@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import hashlib
 from datetime import UTC, datetime
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation
-from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import FitProgress, FitResult, StudyEnd
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.driver import Driver, bytes_of
@@ -21,6 +19,7 @@ from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen, Ref
 from fedbus.statistics.studies.results import StudyResult
+from fedbus.tools.analysis.replay import earlier_rules
 from fedbus.tools.analysis.replay.study_numbers import have_same_numbers
 
 
@@ -95,29 +94,20 @@ class DryRun(Driver):
         return recorded == made
 
     async def _agrees_with_study(self, recorded: StudyEnd, made: StudyResult) -> bool:
-        result = StudyResult.model_validate_json(await self.objects.get(recorded.whole or recorded.result))
-        if not (have_same_numbers(result, made) or have_same_numbers(result, _in_first_format(made))):
-            return False
-        return (recorded.analyses, recorded.refused) == (len(made.results), len(made.refused))
+        result = StudyResult.model_validate_json(await self.objects.get(recorded.result))
+        made = earlier_rules.with_recorded_refusals(made, result)
+        if recorded.whole:
+            whole = StudyResult.model_validate_json(await self.objects.get(recorded.whole))
+            if not have_same_numbers(whole, made):
+                return False
+        if recorded.whole or not result.names_version:
+            made = earlier_rules.in_first_format(made)
+        counts = len(made.results), len(made.refused)
+        return have_same_numbers(result, made) and (recorded.analyses, recorded.refused) == counts
 
     async def store(self, content: NDArray[np.float32] | bytes, media_type: str, bucket: str) -> Ref:
         """Return the reference that a model or a server state would have."""
         return await self._compute(_reference, bytes_of(content), media_type)
-
-
-def _in_first_format(result: StudyResult) -> StudyResult:
-    """Leave out the medians of curves and the counts of levels, which the results of c3590a83f lack."""
-    later: dict[str, Any] = {"levels": True, "curves": {"__all__": {"medians"}}}
-    return StudyResult.model_validate(result.model_dump(exclude={"results": {"__all__": later}}))
-
-
-def as_in_version_of(recorded: ModelPublished, made: ModelPublished) -> ModelPublished:
-    """Return a recomputed event without what earlier versions did not record: a study's server state, and outliers."""
-    if recorded.fit and not recorded.server_state:
-        return made.model_copy(update={"server_state": None})
-    if made.outliers and not recorded.outliers:
-        return made.model_copy(update={"outliers": (), "updates": made.updates + len(made.outliers)})
-    return made
 
 
 def _reference(data: memoryview, media_type: str) -> Ref:

@@ -14,13 +14,17 @@ from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.evaluation import EvaluationDetails, details_of, evaluation_of, scores_in
 from fedbus.agents.core.learning.rivals import Ranked
 from fedbus.agents.core.learning.scores import ModelScores
-from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import FedbusError, ObjectCorruptError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
+from fedbus.tools.analysis.replay.earlier_rules import (
+    with_recorded_ranking,
+    without_later_measures,
+    without_report_counts,
+)
 from fedbus.tools.analysis.replay.outcome import EventOrReason, Replay
 from fedbus.tools.analysis.replay.recorded import Objects, find_model
 
@@ -108,9 +112,9 @@ class EvaluatorReplay:
         report_half = _measures_to_expect(updated.report_half, details.report_half)
         replayed = details_of(self._classes, base, dataclasses.replace(updated, report_half=report_half))
         ranked = _ranked_to_expect(base.ranked, details.ranked) if data.round == 0 else ()
-        # Older evaluators did not record the counts on the report half.
-        counts = replayed.report_counts if details.report_counts else None
-        compare("the details", details, replayed.model_copy(update={"ranked": ranked, "report_counts": counts}))
+        if not details.report_counts:
+            replayed = without_report_counts(replayed)
+        compare("the details", details, replayed.model_copy(update={"ranked": ranked}))
         compare("the evaluation's model", data.model, self._models.get(data.round))
         best_by = self._started.config.best_by
         new = evaluation_of(
@@ -122,8 +126,8 @@ class EvaluatorReplay:
             "images": new.images,
             "unseen": new.unseen,
             "best_by": best_by,
-            "base": _score_to_expect(new.base, data.base),
-            "updated": _score_to_expect(new.updated.model_copy(update={"metrics": metrics}), data.updated),
+            "base": without_later_measures(new.base, data.base),
+            "updated": without_later_measures(new.updated.model_copy(update={"metrics": metrics}), data.updated),
             "base_halves": _halves_to_expect(new.base_halves, data.base_halves),
             "updated_halves": _halves_to_expect(new.updated_halves, data.updated_halves),
         }
@@ -146,34 +150,15 @@ class EvaluatorReplay:
         model = find_model(self._objects, Ref(name=f"sha256-{digest}", sha256=digest, size=size))
         if len(model) != size and self._started.config.learning.has_fixed_size:
             raise ObjectCorruptError(f"{len(model)} bytes instead of {size}")
-        scores = self._held_out(model)
-        # Older evaluators computed the AUC from probabilities, which tie where they round to 0 or 1. ``by_probability``
-        # has that variant. Use the one that is closer to the recording.
-        older = scores.by_probability
-        if older and _auc_distance(older, recorded) < _auc_distance(scores, recorded):
-            scores = dataclasses.replace(older, backdoor=scores.backdoor, unseen=scores.unseen, ranked=scores.ranked)
+        scores = with_recorded_ranking(self._held_out(model), recorded)
         if _is_close(scores.loss, recorded.loss):
             # Here, ``fit`` is the goodness of fit of a regression: R² and the mean absolute error.
             scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)
-        # The condition also holds for the empty list of an older evaluator that recorded no AUC.
+        # The condition also holds if no AUC is recorded.
         if all(map(_is_close_auc, scores.by_class.auc, recorded.by_class.auc, strict=False)):
             by_class = scores.by_class.model_copy(update={"auc": recorded.by_class.auc})
             scores = dataclasses.replace(scores, by_class=by_class)
         return scores
-
-
-def _auc_distance(replayed: ModelScores, recorded: ModelScores) -> float:
-    new_values = [auc or 0.0 for auc in replayed.by_class.auc]
-    old_values = [auc or 0.0 for auc in recorded.by_class.auc]
-    return sum(abs(new - old) for new, old in zip(new_values, old_values, strict=False))
-
-
-def _score_to_expect(replayed: Score, recorded: Score) -> Score:
-    """Return the replayed score, without the means over the classes if the recorded one lacks them.
-
-    Older evaluators did not record these means (``CLASS_MEASURES``). A missing recall stands for all of them.
-    """
-    return replayed.model_copy(update=dict.fromkeys(CLASS_MEASURES)) if recorded.recall is None else replayed
 
 
 def _measures_to_expect(replayed: ClassMeasures | None, recorded: ClassMeasures | None) -> ClassMeasures | None:
@@ -187,7 +172,7 @@ def _measures_to_expect(replayed: ClassMeasures | None, recorded: ClassMeasures 
 
 
 def _ranked_to_expect(replayed: tuple[Ranked, ...], recorded: tuple[Ranked, ...]) -> tuple[Ranked, ...]:
-    """Return the recorded rivals if nearly all are the replayed ones. Older evaluators did not record them."""
+    """Return the recorded rivals if nearly all are the replayed ones. A recording may lack them."""
     if not recorded:
         return ()
     if len(replayed) != len(recorded):
@@ -197,14 +182,11 @@ def _ranked_to_expect(replayed: tuple[Ranked, ...], recorded: tuple[Ranked, ...]
 
 
 def _halves_to_expect(replayed: Halves | None, recorded: Halves | None) -> Halves | None:
-    """Return the recorded scores on the two halves of the held-out examples, if they agree with the replayed ones.
-
-    Older evaluators did not record them.
-    """
+    """Return the recorded scores on the two halves, if they agree with the replayed ones. A recording may lack them."""
     if replayed is None or recorded is None:
         return None
     pairs = ((replayed.selection, recorded.selection), (replayed.report, recorded.report))
-    return recorded if all(_agree(_score_to_expect(new, old), old) for new, old in pairs) else replayed
+    return recorded if all(_agree(without_later_measures(new, old), old) for new, old in pairs) else replayed
 
 
 def _agree(new: Score, old: Score) -> bool:

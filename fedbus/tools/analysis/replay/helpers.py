@@ -124,7 +124,7 @@ class _HelpersReplay:
         """Check that a helper answers in its turn, and that a sum keeps to the terms."""
         if state.helper_replies is None:
             # This round only removes visitors' earlier contributions from the model. It has no updates and needs no
-            # helper, but helpers of earlier versions answer it anyway.
+            # helper, so an answer has no effect.
             return []
         is_sum = isinstance(data, MasksSummed)
         what = f"the {'sum' if is_sum else 'check'} of the helper {data.helper} in round {data.round}"

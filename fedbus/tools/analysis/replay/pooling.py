@@ -29,6 +29,7 @@ from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import Objects, put_document
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
+from fedbus.tools.analysis.replay import earlier_rules
 from fedbus.tools.analysis.replay.outcome import Replay
 
 Pooled = ModelEvaluated | EvaluationFailed | str
@@ -61,23 +62,10 @@ class PoolingReplay:
                 pass
             case ModelEvaluated() | EvaluationFailed():
                 what = f"the pooled scores of round {data.round}"
-                expected = self._allowing_older_versions(await self._pooled(data), data)
+                expected = await self._pooled(data)
+                if isinstance(expected, ModelEvaluated):
+                    expected = earlier_rules.as_pooled_earlier(expected, data, self._started.config.best_by)
                 outcome.expect(stored, "evaluator", what, expected)
-
-    def _allowing_older_versions(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
-        """Return the expected event, adjusted where an older evaluator would have published the recorded one."""
-        # Older evaluators reported a failure if the base model had no scores.
-        if isinstance(expected, ModelEvaluated) and isinstance(recorded, EvaluationFailed):
-            lacks_base = not expected.base.measures() and recorded.reason.startswith("no scores of the base model")
-            return recorded if lacks_base else expected
-        if not (isinstance(expected, ModelEvaluated) and isinstance(recorded, ModelEvaluated)):
-            return expected
-        # ``metrics`` come from the sites' own code. Older evaluators overlooked negative losses and accuracies in
-        # percent among them, and so could choose another measure for the best round (``best_by``).
-        has_named_means = expected.base.metrics or expected.updated.metrics
-        if has_named_means and recorded.best_by in (self._started.config.best_by, "loss"):
-            return expected.model_copy(update={"best_by": recorded.best_by})
-        return expected
 
     async def _check_evaluation(self, data: UserEvaluated) -> UserEvaluated | str:
         """Store a site's evaluation for pooling, and return it with the score that its sums give.
@@ -115,11 +103,10 @@ class PoolingReplay:
         objects = MemoryObjects(sums)
         pooled = await pooled_evaluation(objects, self._started, self._classes, of_base, evaluations)
         if isinstance(pooled, ModelEvaluated) and isinstance(recorded, ModelEvaluated) and pooled.details:
-            # Older evaluators did not record the counts on the report half.
             details = EvaluationDetails.model_validate_json(objects.read(pooled.details))
-            older = await put_document(objects, details.model_copy(update={"report_counts": None}))
-            if older == recorded.details:
-                return pooled.model_copy(update={"details": older})
+            earlier = await put_document(objects, earlier_rules.without_report_counts(details))
+            if earlier == recorded.details:
+                return pooled.model_copy(update={"details": earlier})
         return pooled
 
 

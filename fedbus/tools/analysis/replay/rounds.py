@@ -28,7 +28,8 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.analysis.replay.dry_run import DryRun, as_in_version_of
+from fedbus.tools.analysis.replay import earlier_rules
+from fedbus.tools.analysis.replay.dry_run import DryRun
 from fedbus.tools.analysis.replay.outcome import EventOrReason, Replay
 from fedbus.tools.analysis.replay.recorded import Objects
 from fedbus.tools.analysis.replay.recorded_store import RecordedStore
@@ -63,7 +64,7 @@ class AggregatorReplay:
         self._driver.time = stored.event.time or stored.time
         if AGGREGATOR in data.PUBLISHERS and isinstance(data, RoundPayload) and not isinstance(data, UpdateRejected):
             expected = self._check_decision(data, stored, outcome)
-        for aggregation, event in self.run.deliveries(stored):
+        for aggregation, event in self.run.deliveries(earlier_rules.without_mere_warnings(stored)):
             # The aggregator rejects only updates that are in the stream. Other rejections are the gateway's, and
             # concern uploads that never became an event.
             rejected = event.event.data
@@ -86,12 +87,8 @@ class AggregatorReplay:
             case RoundClosed():
                 # Updates may have arrived while the aggregator was closing the round, so decide without these.
                 state = self._as_read(aggregation, data)
-                # The oldest versions never left out outliers, so the filter is replayed only if the event lists some.
-                # Some later versions also filtered runs with sites or custom code, so outliers are valid there too.
                 config = self.run.started.config
-                was_filtered = state.rejects_outliers or bool(config.sites or config.learning.has_own_training)
-                if not config.outlier_factor:
-                    state.rejects_outliers = was_filtered and bool(data.outliers)
+                state.rejects_outliers = earlier_rules.rejects_outliers_as_recorded(state, config, data)
                 expected = state.decide(self._driver.time)
             case RoundFailed(code="went_back"):
                 # The operator has returned to an earlier model. That is no decision of the aggregator.
@@ -107,11 +104,10 @@ class AggregatorReplay:
                 # What remains is an extended deadline, or a failure for lack of updates, which has no code.
                 # Clients' reports of progress are not recorded, so trust an extension that says that there were some.
                 aggregation.state.timer.has_progress = isinstance(data, RoundExtended) and data.progress
-                # Earlier versions failed a round for one update with impossible values.
-                aggregation.state.excuses_impossible = not isinstance(data, RoundFailed)
+                decided = aggregation.decide(self._driver.time)
+                decided = earlier_rules.failure_for_impossible_update(aggregation.state, decided, data) or decided
                 # A failure's reason is compared only up to its first semicolon, because that part contains the numbers.
                 # Other versions of fedbus word the rest differently.
-                decided = aggregation.decide(self._driver.time)
                 expected = _with_reason(decided, data, lambda failed: failed.reason.partition(";")[0])
         outcome.expect(stored, "aggregator", what, expected)
         return expected
@@ -227,7 +223,7 @@ class AggregatorReplay:
             return expected
         made = without_waiting(self._driver.last_event(aggregation))
         if isinstance(made, ModelPublished):
-            made = as_in_version_of(data, made)
+            made = earlier_rules.without_later_fields(made, data)
             outcome.models[data.round] = made.model.sha256
             compare("the model", data.model.sha256, made.model.sha256)
             compare("the server state", state_digest(data), state_digest(made))

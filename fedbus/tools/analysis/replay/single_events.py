@@ -112,8 +112,7 @@ class GatewayReplay:
 def _norm_to_expect(replayed: float | None, recorded: float | None) -> float | None:
     """Return the norm to put into the replayed event, which is then compared exactly with the recorded event.
 
-    That is the recorded norm, unless both norms are known and differ by more than rounding. Older gateways did not
-    record a norm.
+    That is the recorded norm, unless both norms are known and differ by more than rounding.
     """
     is_same = recorded is None or replayed is None or math.isclose(replayed, recorded, rel_tol=NORM_TOLERANCE)
     return recorded if is_same else replayed

@@ -103,7 +103,7 @@ def build_report(
         augmentations=steps.augmentations if steps else None,
         held_out_images=newest.images if newest else None,
         clients=counts,
-        base=_with_means(view, 0, view.base) if view.base else None,
+        base=view.base,
         base_own_accuracy=own_accuracy.get(0),
         rounds=tuple(round_report(view, round_view, own_accuracy.get(round_view.number)) for round_view in rounds),
         result=view.result,
@@ -201,7 +201,7 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
     cost = run.cost.rounds.get(view.number)
     published = view.rules.published
     failed = view.rules.failed
-    figures = _with_means(run, view.number, view.evaluation.updated).figures() if view.evaluation else {}
+    figures = view.evaluation.updated.figures() if view.evaluation else {}
     rejected = [task for _, task in sorted(view.tasks.items()) if task.state == "rejected"]
     if view.rules.closed:
         # The closing event does not count an excused site as missing.
@@ -247,7 +247,7 @@ def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
     # With a stop rule, only the report half gives an unbiased score.
     if (result := view.independent_result) is not None:
         return FinalModel(**result.reported.figures(), model_sha256=digest, is_independent=True)
-    return FinalModel(**_with_means(view, newest.round, newest.updated).figures(), model_sha256=digest)
+    return FinalModel(**newest.updated.figures(), model_sha256=digest)
 
 
 def _best(view: RunView) -> BestModel | None:
@@ -257,14 +257,8 @@ def _best(view: RunView) -> BestModel | None:
         return None
     published = view.rounds[best.round].rules.published if best.round else None
     model = published.model if published else view.started.base_model
-    score = best.reported if best.halves else _with_means(view, best.round, best.score)
-    return BestModel(round=best.round, **score.figures(), model_sha256=model.sha256, is_independent=bool(best.halves))
-
-
-def _with_means(view: RunView, number: int, score: Score) -> Score:
-    """Add the means over the classes to a score on all examples, if an earlier version recorded it without them."""
-    results = view.by_class.get(number)
-    return score.model_copy(update=results.measures.means()) if results and score.recall is None else score
+    figures = best.reported.figures()
+    return BestModel(round=best.round, **figures, model_sha256=model.sha256, is_independent=bool(best.halves))
 
 
 def _client_counts(view: RunView) -> ClientCounts:

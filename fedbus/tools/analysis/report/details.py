@@ -20,6 +20,9 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     is the run's result. It also stores what a baseline needs, and the result of a fit.
     """
     await note_fit_result(bus, view)
+    for evaluation in view.incomplete_evaluations:
+        with contextlib.suppress(ObjectMissingError):
+            await note_details(bus, view, evaluation)
     newest = view.newest_evaluation
     best = view.best
     if newest is None:

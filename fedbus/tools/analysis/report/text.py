@@ -121,9 +121,7 @@ def means_in_words(report: RunReport) -> str:
     if not traits_of(report.kind).classes:
         table_has_all = len(result.score.measures()) <= MAX_MEASURES
         return "" if table_has_all else f"{name_of(result.round)}: {measures_text(result.score)}"
-    # Events of earlier versions lack the means, which the report has added to its rounds.
-    row = next((row for row in report.rounds if row.round == result.round), result.score)
-    means = means_text(result.score if result.is_independent else row)
+    means = means_text(result.score)
     where = " on the test split" if result.is_independent else ""
     return f"mean over the classes{where}: {means}" if means else ""
 

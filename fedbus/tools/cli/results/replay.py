@@ -20,7 +20,7 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.recording.files import RecordingContent, load_recording
-from fedbus.bus.recording.lines import FORMAT
+from fedbus.bus.recording.migration import FORMAT
 from fedbus.tools.analysis.replay import ROLES, Replay, Role, replay_run
 from fedbus.tools.analysis.replay.recorded import first_start, recorded_start
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
@@ -151,8 +151,8 @@ def _print_replay(recording: RecordingContent, roles: Sequence[Role], *, are_cho
             recording.events, recording.objects, roles=roles, held_out=held_out, has_updates=has_updates
         )
     console.print(f"{recording.run}: {len(recording.events)} events")
-    if recording.format < FORMAT:
-        console.print(f"recorded in format {recording.format}; its events were converted to format {FORMAT}")
+    if recording.format < FORMAT.number:
+        console.print(f"recorded in format {recording.format}; its events were converted to format {FORMAT.number}")
     started = recorded_start(recording.events)
     has = contents_of(started)
     for role in roles:

@@ -118,7 +118,6 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
             remarks=tuple(remarks[:MAX_REMARKS]),
             guards_label=is_shared,
             counts_persons=read.rows.persons.recur,
-            asks=True,
             stops_for_doubts=True,
             has_clusters=has_clusters,
             ids=_ids(read, run.dataset.table) if fit.is_for_estimates else None,

@@ -58,7 +58,6 @@ def answer_of(admission: StudyAdmission) -> FitAnswer:
             outlines=outlines,
             trends=trends,
             has_approved_small_cells=admission.run.has_approved_small_cells,
-            asks=True,
             stops_for_doubts=True,
             counts_persons=admission.read.frame.persons.recur,
             ids=ids,

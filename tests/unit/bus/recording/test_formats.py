@@ -1,4 +1,4 @@
-"""Older recordings are upgraded, or refused with advice on what to do."""
+"""Earlier recordings are upgraded, and later ones are refused."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ from fedbus.agents.core.learning.scores import MAX_LOSS
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import LARGEST_LOSS
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.recording import lines as formats
+from fedbus.bus.formats import LaterFormatError, StoredFormat
+from fedbus.bus.recording import migration
 from fedbus.bus.recording.files import load_recording
-from fedbus.bus.recording.lines import FORMAT, upgrade_event
+from fedbus.bus.recording.migration import FORMAT, upgrade_event
 from fedbus.bus.schemas.payload import Payload, new_role, payloads
 from tests.conftest import SMALL_RUN
 from tests.unit.bus.declarations import temporary_declarations
@@ -54,37 +55,33 @@ def test_a_loss_that_format_1_could_not_store_becomes_the_largest_one(tmp_path: 
 def test_an_event_of_format_1_is_refused_in_format_2(tmp_path: Path) -> None:
     def change(lines: list[dict[str, Any]]) -> None:
         diverged(lines)
-        lines[0]["fedbus-recording"] = FORMAT
+        lines[0]["fedbus-recording"] = 2
 
     with pytest.raises(MalformedRecordingError, match="loss"):
         load_recording(rewritten(tmp_path, change))
 
 
-@pytest.mark.parametrize(
-    ("version", "message"),
-    [
-        (FORMAT + 1, "install a newer one"),
-        (0, "header"),
-        (-1, "header"),
-        (True, "header"),
-        ("1", "header"),
-        (None, "header"),
-    ],
-)
-def test_another_format_is_refused_with_what_to_do(tmp_path: Path, version: object, message: str) -> None:
+@pytest.mark.parametrize("version", [0, -1, True, "1", None])
+def test_a_header_needs_a_format(tmp_path: Path, version: object) -> None:
     path = rewritten(tmp_path, lambda lines: lines[0].update({"fedbus-recording": version}))
-    with pytest.raises(MalformedRecordingError, match=message):
+    with pytest.raises(MalformedRecordingError, match="header"):
         load_recording(path)
 
 
-def test_a_format_that_is_too_old_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(formats, "OLDEST_FORMAT", 2)
-    with pytest.raises(MalformedRecordingError, match="older than this version"):
-        load_recording(SMALL_RUN)
+def test_a_later_format_is_refused_whatever_its_header_has(tmp_path: Path) -> None:
+    path = tmp_path / "run.jsonl"
+    path.write_text(f'{{"fedbus-recording":{FORMAT.number + 1}}}\n')
+    with pytest.raises(LaterFormatError, match=f"run.jsonl has format {FORMAT.number + 1}"):
+        load_recording(path)
+
+
+def test_a_summary_of_format_2_stays_one(tmp_path: Path) -> None:
+    header = {"fedbus-recording": 2, "include": "view", "summary": True}
+    assert load_recording(rewritten(tmp_path, lambda lines: lines[0].update(header))).include == "summary"
 
 
 def test_upgrades_are_applied_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(formats, "FORMAT", 4)
+    monkeypatch.setattr(migration, "FORMAT", StoredFormat("the recording", 4))
     steps = {1: lambda data: data | {"first": True}, 3: lambda data: data | {"third": "first" in data}}
     with temporary_declarations():
         new_role("porter")
@@ -100,4 +97,4 @@ def test_upgrades_are_applied_one_after_the_other(monkeypatch: pytest.MonkeyPatc
 
 
 def test_upgrades_exist_only_for_readable_formats() -> None:
-    assert {step for payload in payloads() for step in payload.UPGRADES} <= set(range(formats.OLDEST_FORMAT, FORMAT))
+    assert {step for payload in payloads() for step in payload.UPGRADES} <= set(range(1, FORMAT.number))

@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.fits import CodedLabels, FitAnswer, Remark
 from fedbus.data.tables.label_meanings import digest_of
 from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.site_notes import remarked_columns
-from fedbus.statistics.fits.site_readers import guessing_sites, label_conflicts, on_other_labels
+from fedbus.statistics.fits.site_readers import label_conflicts, on_other_labels
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def test_a_site_without_repeats_stops_a_fit_only_if_its_ids_could_hide_them(with
 
 def labelled(column="sex", **values):
     labels = CodedLabels(column=column, values={digest_of(label): value for label, value in values.items()})
-    return FitAnswer(min_count=10, asks=True, labels=[labels])
+    return FitAnswer(min_count=10, labels=[labels])
 
 
 @pytest.mark.parametrize(
@@ -53,10 +53,6 @@ def labelled(column="sex", **values):
 def test_one_label_with_two_codes_stops_and_one_code_with_two_labels_warns(at_lyon, names, stops, warns):
     answers = {"bern": labelled(male=1, female=2), "lyon": at_lyon}
     assert ([*label_conflicts(answers, in_plan=True)], len(on_other_labels(answers, names))) == (["sex"] * stops, warns)
-
-
-def test_a_site_may_have_guessed_unless_it_says_that_it_asks():
-    assert guessing_sites({"oslo": None, "bern": labelled(), "lyon": FitAnswer(min_count=10)}) == ["lyon", "oslo"]
 
 
 @pytest.mark.parametrize(

@@ -3,9 +3,8 @@
 import pytest
 
 from fedbus.agents.core.schemas.fits import ColumnOutline, FitAnswer, Trend
-from fedbus.statistics.studies.differences import differences_among, stopping
+from fedbus.statistics.studies.differences import differences_among, stopped_columns, stopping
 from fedbus.statistics.studies.doubts import ColumnDoubt, doubts_in_words
-from fedbus.statistics.studies.misread_columns import misread_columns
 from fedbus.statistics.studies.plan import DeclaredColumn, StudyPlan
 
 TRENDS = {"+": True, "-": False}
@@ -15,7 +14,7 @@ def site(trends="", **outline):
     """Return an answer on the column 0. ``trends`` has a sign for each further column, or a dot."""
     clear = [Trend(outcome=0, column=1 + at, rises=TRENDS[sign]) for at, sign in enumerate(trends) if sign in TRENDS]
     outlines = [ColumnOutline(column=0, **outline)]
-    return FitAnswer(min_count=10, outlines=outlines, trends=clear, asks=True, stops_for_doubts=True)
+    return FitAnswer(min_count=10, outlines=outlines, trends=clear)
 
 
 def doubt_among(answers):
@@ -87,16 +86,10 @@ def test_a_doubt_stops_a_fit_unless_it_is_weak_or_the_start_has_only_warned_of_j
     assert [*stopping(doubts, [*doubts_in_words([warned])])] == [of_other_column, of_other_kind]
 
 
-@pytest.mark.parametrize(
-    ("accept", "is_current", "misread"), [((), True, ["x"]), (("differences",), True, []), ((), False, [])]
-)
-def test_other_codes_cost_a_column_unless_the_analyst_accepts_them_or_a_site_is_earlier(accept, is_current, misread):
+@pytest.mark.parametrize(("accept", "stopped"), [((), ["x"]), (("differences",), [])])
+def test_other_codes_cost_a_column_unless_the_analyst_accepts_them(accept, stopped):
     plan = StudyPlan.model_construct(columns=[DeclaredColumn(name="x", type="number", accept=accept)])
-    answers = {
-        "bern": site(codes=(0, 1)),
-        "lyon": site(codes=(1, 2)).model_copy(update={"stops_for_doubts": is_current}),
-    }
-    assert [*misread_columns(plan, answers)] == misread
+    assert [*stopped_columns(plan, [site(codes=(0, 1)), site(codes=(1, 2))])] == stopped
 
 
 @pytest.mark.parametrize(("usual", "doubt"), [((0, None, 0), ""), ((None, None, 0), "opposite")])

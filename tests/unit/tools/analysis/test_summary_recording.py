@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import gzip
-import json
 from pathlib import Path
 
 import numpy as np
@@ -68,11 +66,6 @@ async def test_a_summary_has_all_events_and_of_the_models_only_the_base_the_best
     kept = {number for number, model in models.models.items() if model.sha256 in recording.objects}
     assert kept == {0, models.best.round, 4}
     assert len(kept) < len(models.models)
-
-
-def test_earlier_versions_can_display_a_summary(path: Path) -> None:
-    header = json.loads(gzip.decompress(path.read_bytes()).splitlines()[0])
-    assert header["include"] == "view"
 
 
 def test_a_replay_checks_all_but_the_models(recording: RecordingContent) -> None:

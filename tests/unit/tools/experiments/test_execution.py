@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import gzip
 import multiprocessing
 import os
 import warnings
@@ -14,6 +15,7 @@ import pytest
 
 import fedbus
 from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.process.free_memory import available_memory
 from fedbus.tools.experiments.execution import simulate_runs
 from fedbus.tools.experiments.experiment_run import ExperimentRun, with_digest
@@ -54,6 +56,16 @@ def test_runs_are_simulated_once_unless_their_recording_is_damaged(tmp_path: Pat
     assert {step.run.digest: step.scores for step in done(repaired)} == {
         step.run.digest: step.scores for step in done(first)
     }
+
+
+def test_a_later_recording_is_not_replaced_like_a_damaged_one(tmp_path: Path):
+    (run,) = runs_of()
+    later = gzip.compress(b'{"fedbus-recording":99}\n')
+    path = RunRecordings(tmp_path).path_of(run)
+    path.write_bytes(later)
+    with pytest.raises(LaterFormatError):
+        list(simulate_runs([run], RunRecordings(tmp_path), workers=1))
+    assert path.read_bytes() == later
 
 
 def test_experiments_in_one_folder_share_their_runs_and_take_over_from_one_that_dies(tmp_path: Path):

@@ -11,7 +11,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.artifacts.exported.table_program import table_usage
 from fedbus.data.preparing.table_vectors import encode
 from fedbus.data.tables.column_arrays import object_column
@@ -21,8 +20,6 @@ from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, TableSchema
 from fedbus.data.tables.single_cells import read_column
 from fedbus.data.tables.table import Table
-from fedbus.statistics.fits.site_readers import on_guessing_sites
-from fedbus.statistics.studies.misread_columns import misread_columns
 from fedbus.tools.plans.reading import read_plan
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary
@@ -163,17 +160,6 @@ def test_no_rare_value_label_leaves_and_none_shows_a_small_cell_under_a_shared_m
     setup = SiteSetup(tmp_path / "a.sav", shares_min_count=True)
     site = PlannedSite(setup, plan_without_summaries(tmp_path, "categories = [1, 2, 3]"), share_min_count)
     assert sum(len(column.values) for column in site.site.joined.fit.labels) == labels
-
-
-def test_a_released_site_gets_a_warning_and_no_result_that_needs_case(tmp_path):
-    answers = {"bern": FitAnswer(min_count=10), "lyon": FitAnswer(min_count=10, asks=True)}
-    apart = plan_without_summaries(tmp_path, 'categories = ["AA", "Aa"]')
-    merged = plan_without_summaries(tmp_path, 'categories = { M = "Male", m = "Male", F = "Female" }')
-
-    assert "at bern merges the categories of 'x'" in misread_columns(apart, answers)["x"]
-    assert not misread_columns(merged, answers)
-    assert "at bern may have misread" in on_guessing_sites(answers)[0]
-    assert not on_guessing_sites({"lyon": answers["lyon"]})
 
 
 PATIENTS = [["partial" if row % 2 else "none", 50 + row % 30, 20 + row % 11] for row in range(40)]

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.learning.class_measures import aucs
 from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
-from fedbus.agents.core.learning.scores import halves_of, scores
+from fedbus.agents.core.learning.scores import halves_of, scores, scores_of_ranking, softmax_results
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.tools.views.classes import rare_classes
@@ -99,7 +99,8 @@ def test_the_auc_does_not_tie_where_probabilities_round_to_0_or_1(factor):
     expected, found = scores(logits, labels), scores(logits * np.float32(factor), labels)
     assert found.by_class.auc == pytest.approx(expected.by_class.auc, abs=1e-12)
     assert found.halves.report.auc == pytest.approx(expected.halves.report.auc, abs=1e-12)
-    assert found.by_probability.score.auc < expected.score.auc - 0.01
+    by_probability = scores_of_ranking(*softmax_results(logits * np.float32(factor), labels), labels)
+    assert by_probability.score.auc < expected.score.auc - 0.01
 
 
 def test_log_odds_rank_several_classes_as_their_probabilities_do():
@@ -107,4 +108,5 @@ def test_log_odds_rank_several_classes_as_their_probabilities_do():
     labels, logits = generator.integers(0, 5, 200), generator.normal(size=(200, 5)).astype(np.float32)
     logits[0, labels[0]] = np.nan
     found = scores(logits, labels)
-    assert found.by_class.auc == pytest.approx(found.by_probability.by_class.auc, abs=1e-12)
+    by_probability = scores_of_ranking(*softmax_results(logits, labels), labels)
+    assert found.by_class.auc == pytest.approx(by_probability.by_class.auc, abs=1e-12)

@@ -239,4 +239,4 @@ def test_a_target_does_not_count_while_a_site_that_has_scored_is_away(sites, sto
 def test_a_score_of_the_server_without_halves_stops_nothing():
     rule = StopRule(config().model_copy(update={"stop_at": 0.8, "stop_after": 1}))
     rule.fold(evaluated(1, 0.9))
-    assert (rule.reason, rule.released_reason) == ("", "")
+    assert (rule.reason, rule.reached_target, rule.stalled) == ("", "", "")

@@ -177,7 +177,7 @@ def test_only_rounds_of_the_newest_sites_compete_and_by_the_newest_criterion() -
     ("best_by", "users", "accuracy", "competes"),
     [("f1", (), 0.5, True), ("f1", ("bern",), 0.5, False), ("min:rmse", (), 0.5, False), ("f1", (), None, False)],
 )
-def test_a_round_without_its_criterion_competes_only_if_an_earlier_server_has_scored_it(
+def test_a_round_without_its_criterion_competes_only_if_the_server_has_scored_it(
     best_by: str, users: tuple[str, ...], accuracy: float | None, competes: bool
 ) -> None:
     scored = ScoredRound(1, Score(accuracy=accuracy, loss=1), criterion=Criterion.parse(best_by), users=users)

@@ -327,6 +327,22 @@ def test_a_failure_replays_although_an_update_came_before_the_deadline() -> None
     assert outcome.differences == []
 
 
+@pytest.mark.parametrize(("accepted", "differs"), [(9, False), (8, True)])
+def test_a_failure_for_one_impossible_update_replays_with_its_numbers(accepted: int, differs: bool) -> None:
+    """Earlier versions did not excuse such an update."""
+    stream, started = Stream(), run_started(config(users=10))
+    outcome, replay = Replay(RUN), AggregatorReplay(started, {}, has_updates=False)
+    users = [f"u{number}" for number in range(10)]
+    for data in (planned(10, 10), *map(assigned, users), *map(submitted, users)):
+        replay.check(stream.add(data), outcome)
+    aggregation = replay.run.round(1)
+    replay.check(stream.add(aggregation.rejection_of(aggregation.wanted()[0], UpdateMagnitudeError("huge"))), outcome)
+    assert isinstance(aggregation.decide(START), RoundClosed)
+    reason = f"{accepted} of 10 updates were accepted, 10 are needed"
+    replay.check(stream.add(RoundFailed(run=RUN, round=1, reason=reason)), outcome)
+    assert (outcome.differences != []) == differs
+
+
 @pytest.mark.parametrize(("code", "differs"), [("nonfinite", False), ("size", True)])
 def test_the_rejection_of_an_update_for_its_bytes_is_replayed(code: str, differs: bool) -> None:
     objects = {BASE_REF.sha256: BASE.tobytes()}

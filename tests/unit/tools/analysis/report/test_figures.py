@@ -170,7 +170,7 @@ def test_a_comparison_of_two_models_shows_the_rare_class():
 
 def test_an_old_recording_has_all_measures_but_the_auc():
     recording = fedbus.load_recording(SMALL_RUN)
-    assert recording.view.base.recall is None
+    assert recording.view.base.recall == pytest.approx(0.69228176)
     report = recording.report()
     assert report.final.recall == pytest.approx(np.mean([each.final for each in report.per_class]))
     assert all(
