@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 from collections.abc import Iterator
 
@@ -55,11 +54,13 @@ async def test_a_run_of_the_last_release_goes_on_after_the_upgrade(
     up = await old.start(shell, "up", "--nats-port", "0", "--port", "0")
     await up.says("Start a run", within_s=120)
     before = read_connection(shell.folder / ".fedbus")
-    old_client = await old.start(shell, "client", "--native", "1")
-    await old.run(shell, f"run start --name open --rounds 8 {PAID}")
+    # `fedbus client` would train in another process, which a signal does not reach.
+    client = ("-m", "fedbus.agents.client", "--gateway", before.gateway_url, f"--token={before.join_token}")
+    old_client = await shell.start_program(str(old.python), *client, PYTHONPATH="")
+    await old.start(shell, *f"run start --name open --rounds 10 {PAID}".split())
     await until_second_round(before, "open")
     # Suspend the client, as on a closed laptop.
-    os.killpg(old_client.process.pid, signal.SIGSTOP)
+    old_client.process.send_signal(signal.SIGSTOP)
     assert await up.stop() == 0
     paid = len(server.requests)
     assert paid
@@ -67,8 +68,9 @@ async def test_a_run_of_the_last_release_goes_on_after_the_upgrade(
     up = await new.start(shell, "up", "--nats-port", "0", "--port", before.gateway_url.rpartition(":")[2])
     await up.says("Start a run", within_s=120)
     assert read_connection(shell.folder / ".fedbus").passwords == before.passwords
-    os.killpg(old_client.process.pid, signal.SIGCONT)
-    await old_client.says("this client must upgrade fedbus", within_s=120)
+    old_client.process.send_signal(signal.SIGCONT)
+    assert await old_client.ended(within_s=120) == 1
+    assert "this client must upgrade fedbus" in old_client.said
     assert "running" in await new.run(shell, "run list")
 
     await new.start(shell, "client", "--native", "1")
