@@ -6,6 +6,8 @@ one's own has no such folder. ``fedbus.tools.system.migration`` writes both.
 
 from __future__ import annotations
 
+import json
+
 from nats.js.api import StreamConfig
 
 from fedbus.bus.formats import UNNUMBERED, StoredFormat
@@ -30,6 +32,12 @@ _UNMARKED = {
 def is_ours(config: StreamConfig) -> bool:
     """Return whether fedbus created this stream."""
     return MARK.items() <= (config.metadata or {}).items() or (config.name, config.description) in _UNMARKED.items()
+
+
+def is_ours_on_disk(settings: bytes) -> bool:
+    """Return ``is_ours`` for the JSON that a broker keeps in a stream's folder."""
+    fields = json.loads(settings)
+    return is_ours(StreamConfig(**{name: fields.get(name) for name in ("name", "description", "metadata")}))
 
 
 def format_of(events: StreamConfig) -> int:
