@@ -453,7 +453,7 @@ class BrokerConnection:
 
         async def get_info() -> StreamInfo:
             info = await self.stream_info(EVENT_STREAM, resuming=True)
-            refuse_later_streams(info.config, self.settings.shown_address)
+            refuse_later_streams(info.config.metadata, self.settings.shown_address)
             return info
 
         try:

@@ -2,13 +2,14 @@
 
 A store has its number twice: in a file of its folder, and in the metadata of its event stream, because a nats-server of
 one's own has no such folder. ``fedbus.tools.system.migration`` writes both.
+
+Sites import this module, so it must not import nats.
 """
 
 from __future__ import annotations
 
-import json
-
-from nats.js.api import StreamConfig
+from collections.abc import Mapping
+from typing import Any
 
 from fedbus.bus.formats import UNNUMBERED, StoredFormat
 from fedbus.bus.schemas.subjects import DELETION_STREAM, DLQ_STREAM, EVENT_STREAM, OBJECT_STREAM, TOKEN_STREAM
@@ -29,22 +30,17 @@ _UNMARKED = {
 """Descriptions of the earliest streams, which get ``MARK`` from their migration."""
 
 
-def is_ours(config: StreamConfig) -> bool:
-    """Return whether fedbus created this stream."""
-    return MARK.items() <= (config.metadata or {}).items() or (config.name, config.description) in _UNMARKED.items()
+def is_ours(settings: Mapping[str, Any]) -> bool:
+    """Return whether fedbus created the stream with these settings."""
+    is_marked = MARK.items() <= (settings.get("metadata") or {}).items()
+    return is_marked or (settings.get("name"), settings.get("description")) in _UNMARKED.items()
 
 
-def is_ours_on_disk(settings: bytes) -> bool:
-    """Return ``is_ours`` for the JSON that a broker keeps in a stream's folder."""
-    fields = json.loads(settings)
-    return is_ours(StreamConfig(**{name: fields.get(name) for name in ("name", "description", "metadata")}))
+def format_of(metadata: Mapping[str, str] | None) -> int:
+    """Return the number of a store's format, from the metadata of its event stream."""
+    return int((metadata or {}).get(_NUMBER_KEY, UNNUMBERED))
 
 
-def format_of(events: StreamConfig) -> int:
-    """Return the number of the format of the store with this event stream."""
-    return int((events.metadata or {}).get(_NUMBER_KEY, UNNUMBERED))
-
-
-def refuse_later_streams(events: StreamConfig, address: str) -> None:
-    """Raise LaterFormatError if the store with this event stream has a later format."""
-    STORE_FORMAT.refuse_later(format_of(events), f"of the broker at {address}")
+def refuse_later_streams(metadata: Mapping[str, str] | None, address: str) -> None:
+    """Raise LaterFormatError if the metadata of an event stream have a later format."""
+    STORE_FORMAT.refuse_later(format_of(metadata), f"of the broker at {address}")

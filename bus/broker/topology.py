@@ -238,15 +238,15 @@ async def _present_streams(
         except NotFoundError:
             configs.append(None)
             continue
-        if not is_ours(present):
+        if not is_ours(vars(present)):
             raise StreamTakenError(
                 f"the broker at {address} has a stream {stream.name} that fedbus did not create "
                 f"(subjects: {_names_text(present.subjects or ())}); nothing was changed",
                 hint=OTHER_SERVER_HINT,
             )
         if stream.name == EVENT_STREAM:
-            refuse_later_streams(present, address)
-            if format_of(present) < STORE_FORMAT.number and not migrating:
+            refuse_later_streams(present.metadata, address)
+            if format_of(present.metadata) < STORE_FORMAT.number and not migrating:
                 raise BrokerOutdatedError(
                     f"the broker at {address} has the streams of an earlier version",
                     hint="restart it with this version; for your own nats-server, repeat your `fedbus nats-config`, "

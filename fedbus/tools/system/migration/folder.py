@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import json
 import logging
 from pathlib import Path
 
 from fedbus.agents.runtime.connection import create_store
 from fedbus.bus.broker.accounts import GLOBAL_ACCOUNT, STREAM_ACCOUNT, has_global_streams
 from fedbus.bus.broker.server import locked_store
-from fedbus.bus.broker.store_format import STORE_FORMAT, is_ours_on_disk
+from fedbus.bus.broker.store_format import STORE_FORMAT, is_ours
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.files import replacing
 from fedbus.bus.process.folder_format import migrate_folder, read_format
@@ -72,7 +73,7 @@ def _allow_deletions(store: Path) -> None:
         # means damage or an unknown format. Then the files stay as they are.
         is_understood = checksum.read_bytes() in (_checksum(before), _checksum(after))
         # Another application may have a stream of the same name, which must not be changed.
-        if after != before and is_understood and is_ours_on_disk(before):
+        if after != before and is_understood and is_ours(json.loads(before)):
             _replace(checksum, _checksum(after))
             crash_point("migration.checksum_replaced")
             _replace(settings, after)

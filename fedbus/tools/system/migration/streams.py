@@ -30,7 +30,7 @@ async def open_streams(settings: BusSettings, *, wait_s: float) -> int:
     async with open_connection(lambda: settings, name="streams", wait_s=wait_s, on_waiting=None) as link:
         await prepare_once(link, create=True, limited=True, migrating=not is_agent(settings.user))
         config = (await link.stream_info(EVENT_STREAM)).config
-        if format_of(config) < STORE_FORMAT.number:
+        if format_of(config.metadata) < STORE_FORMAT.number:
             crash_point("migration.streams_updated")
             await link.remember_stream()
             await move_private_objects(Bus(link, "streams"))

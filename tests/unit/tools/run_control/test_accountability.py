@@ -75,7 +75,7 @@ async def test_tokens_and_runs_at_sites_add_the_entries_that_are_not_stored(read
     ("extent", "stored", "starter", "is_loss"),
     [
         (None, [], "eve", True),
-        (None, [], "", False),
+        (None, [], "", True),
         (TrailExtent(at(1), 0, False), [], "eve", True),
         (TrailExtent(at(1), 0, False), [], "", False),
         (TrailExtent(at(-0.5), 0, False), [], "eve", False),
