@@ -10,7 +10,7 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import islice
+from itertools import batched
 from typing import Literal, NamedTuple
 
 import numpy as np
@@ -118,10 +118,9 @@ class BatchLabeller:
             self._raw_labels[digest] = asyncio.get_running_loop().create_future()
             if digest in cached:
                 self._raw_labels[digest].set_result(cached[digest])
-        missing = iter((digest, image) for digest, image in new.items() if digest not in cached)
+        missing = ((digest, image) for digest, image in new.items() if digest not in cached)
         batch_size = self._settings.images_per_request(self._spec.images_per_request)
-        # Take batches from ``missing`` until one is empty.
-        batches = iter(lambda: dict(islice(missing, batch_size)), {})
+        batches = map(dict, batched(missing, batch_size, strict=False))
         try:
             await gather_or_cancel(self._ask_in_task(batch) for batch in batches)
         except BaseException:
@@ -173,9 +172,8 @@ class BatchLabeller:
             # Split into parts of the size that the API accepts, or into halves if that is unknown.
             most = self._api.form.most_images or len(batch)
             part_size = most if most < len(batch) else len(batch) // 2
-            items = iter(batch.items())
-            while part := dict(islice(items, part_size)):
-                await self._ask(part, spent=spent)
+            for part in batched(batch.items(), part_size, strict=False):
+                await self._ask(dict(part), spent=spent)
                 # The first part has accounted for the tokens of the failed request.
                 spent = _NO_TOKENS
         elif reply.failure == "failed" and attempt < self._settings.attempts:

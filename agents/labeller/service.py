@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Coroutine, Sequence
 from dataclasses import replace
 from functools import partial
 from importlib import import_module
-from itertools import islice
+from itertools import batched
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -223,7 +223,7 @@ class Labeller:
                 random.shuffle(waiting)
             # Other labellers add to ``done`` meanwhile. Two labellers may still label the same user at once.
             remaining = (user for user in waiting if user.user not in done)
-            while users := list(islice(remaining, provider.users_at_once)):
+            for users in batched(remaining, provider.users_at_once, strict=False):
                 if await self._has_ended(started.run):
                     return
                 labels = await gather_or_cancel(map(labeller.label, users))

@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import groupby, islice
+from itertools import batched, groupby, islice
 from typing import Literal, NamedTuple
 
 import numpy as np
@@ -338,7 +338,7 @@ def _with_joined_repetitions(steps: Iterable[StepBatch]) -> Iterator[StepBatch]:
         if not is_repetition:
             yield from group
             continue
-        while part := list(islice(group, MAX_JOINED)):
+        for part in batched(group, MAX_JOINED, strict=False):
             features, targets, _ = zip(*part, strict=True)
             yield StepBatch(np.concatenate(features), np.concatenate(targets), counted=0)
 

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from datetime import datetime
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Any
 
@@ -144,9 +144,9 @@ class Export:
                 ", ".join(too_long),
                 extra={"run": self._run},
             )
-        rest = iter([self._entities.Param(name, value[:max_length]) for name, value in params.items()])
-        while batch := list(islice(rest, self._limits.MAX_PARAMS_TAGS_PER_BATCH)):
-            self._api.log_batch(self._id, params=batch)
+        entries = [self._entities.Param(name, value[:max_length]) for name, value in params.items()]
+        for batch in batched(entries, self._limits.MAX_PARAMS_TAGS_PER_BATCH, strict=False):
+            self._api.log_batch(self._id, params=list(batch))
 
     def _errors(self) -> AbstractContextManager[None]:
         """Return a context that turns MLflow's errors into TrackerUnavailableError or TrackerRefusedError."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import islice
+from itertools import batched
 
 import numpy as np
 
@@ -43,7 +43,7 @@ def train_and_sum(learner: SimulatedLearner, tasks: Sequence[TaskAssigned], shar
     trained = learner.train(tasks, shared)
     # The updates are added in groups, which limits how many are in memory at a time.
     group_size = max(1, MAX_BATCHED_PARAMETERS // size)
-    while group := list(islice(trained, group_size)):
+    for group in batched(trained, group_size, strict=False):
         for update in group:
             sure.note(update.norm or 0.0)
         limit = sure.limit

@@ -11,7 +11,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, suppress
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from subprocess import Popen
 
@@ -59,7 +59,7 @@ async def _label(job: LabellingAhead) -> None:
     images = _images(job.photos, _input_of(job.model)) if job.photos else iter(())
     idle_cores = max(1, available_cores() - 1)
     async with model_labeller(classes, job.labelling, LabellerSettings(), descriptions=job.descriptions) as labeller:
-        while group := list(islice(images, idle_cores)):
+        for group in batched(images, idle_cores, strict=False):
             await labeller.raw_labels(group)
 
 

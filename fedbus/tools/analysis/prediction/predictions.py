@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import NamedTuple
 
@@ -68,7 +68,7 @@ def columns_of(session: ExportedSession) -> tuple[str, ...]:
 def predict(session: ExportedSession, examples: Iterator[Example]) -> Iterator[Prediction]:
     """Yield a prediction for each example, in their order. Only one batch is in memory at a time."""
     no_cells = ("",) * len(columns_of(session))
-    while batch := list(islice(examples, session.batch_size)):
+    for batch in batched(examples, session.batch_size, strict=False):
         inputs = [example.inputs for example in batch if example.inputs is not None]
         outputs = iter(session.run(np.stack(inputs)) if inputs else ())
         for example in batch:
