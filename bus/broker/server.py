@@ -342,8 +342,8 @@ def _write_config(store: Path, host: str, port: int, blocks: str, name: str) -> 
 host: {json.dumps(host)}
 port: {port or -1}
 {blocks}max_payload: 1MB
-ports_file_dir: {json.dumps(str(store.resolve()))}
-log_file: {json.dumps(str(_log_of(store).resolve()))}
+ports_file_dir: {_with_paths(str(store.resolve()))}
+log_file: {_with_paths(str(_log_of(store).resolve()))}
 logfile_size_limit: 10MB
 logfile_max_num: 2
 """,
@@ -357,7 +357,12 @@ def _jetstream_config(store: Path, *, domain: str) -> str:
         block["max_file_store"] = limit
     if domain:
         block["domain"] = domain
-    return f"jetstream: {json.dumps(block)}\n"
+    return f"jetstream: {_with_paths(block)}\n"
+
+
+def _with_paths(value: object) -> str:
+    """Return a value of the config that may have accents. nats-server does not know JSON's escapes for them."""
+    return json.dumps(value, ensure_ascii=False)
 
 
 def _log_of(store: Path) -> Path:

@@ -58,6 +58,12 @@ async def test_token_and_events_survive_a_restart_and_secrets_are_private(tmp_pa
         assert stat.S_IMODE((tmp_path / name).stat().st_mode) == 0o600
 
 
+async def test_the_name_of_a_store_may_have_accents(tmp_path: Path) -> None:
+    store = tmp_path / 'Zoë\'s "$5" 🐈'
+    async with embedded_server(store):
+        assert (store / "jetstream").is_dir()
+
+
 async def test_a_given_token_may_have_any_characters(tmp_path: Path) -> None:
     token = 'with "quotes" and \\ # {braces}'
     async with (
