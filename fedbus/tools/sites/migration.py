@@ -131,12 +131,13 @@ def _record_splits(folder: Path) -> None:
     for scored in scored_models(folder / SENT_LOG):
         first_scored.setdefault(scored.run, scored.time)
     for number, (run, since) in enumerate(first_scored.items()):
-        path, oldest = next(iter(records_of(folder, run).items()), (None, None))
-        if oldest and oldest.since <= since:
+        records = records_of(folder, run)
+        if any(record.since <= since for record in records.values()):
             continue
-        if path and oldest and oldest.split.by_position:
+        oldest = next(iter(records), None)
+        if oldest and records[oldest].split.by_position:
             # The site was upgraded during this run. Its record has the position of each example.
-            oldest.model_copy(update={"since": since}).write(path)
+            records[oldest].model_copy(update={"since": since}).write(oldest)
         else:
             SplitRecord(run=run, since=since, split=by_position).write(folder / SPLITS / f"scored-{number}.json")
 
@@ -167,10 +168,10 @@ def _complete_subsets(folder: Path) -> None:
         with reading_record(path.parent), path.open("rb") as file, np.load(file) as saved:
             arrays = dict(saved)
         if _ADDED_ARRAYS.keys() - arrays.keys():
-            empty = {name: np.array([], kind) for name, kind in _ADDED_ARRAYS.items()}
+            empty: dict[str, Any] = {name: np.array([], kind) for name, kind in _ADDED_ARRAYS.items()}
             temporary = temporary_beside(path)
-            with new_file(temporary, durable=True, mode=0o600) as file:
-                np.savez(file, **{**empty, **arrays})
+            with new_file(temporary, durable=True, mode=0o600) as completed:
+                np.savez(completed, **{**empty, **arrays})
             # The site sorts its studies by the times of these files.
             status = path.stat()
             os.utime(temporary, ns=(status.st_atime_ns, status.st_mtime_ns))
