@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import statistics
+from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -59,21 +60,9 @@ def pairs_to_detect(difference: float, deviation: float) -> int | None:
 
     Return None if even ``MAX_PAIRS`` would not show it.
     """
-    too_few = MIN_PAIRS - 1
-    enough = MIN_PAIRS
-    # Double the number until it is enough, and then bisect.
-    while detectable(deviation, enough) > difference:
-        too_few = enough
-        enough *= 2
-        if too_few > MAX_PAIRS:
-            return None
-    while enough - too_few > 1:
-        middle = (too_few + enough) // 2
-        if detectable(deviation, middle) > difference:
-            too_few = middle
-        else:
-            enough = middle
-    return enough
+    choices = range(MIN_PAIRS, MAX_PAIRS + 1)
+    index = bisect_left(choices, True, key=lambda pairs: detectable(deviation, pairs) <= difference)
+    return choices[index] if index < len(choices) else None
 
 
 @dataclass(frozen=True)
