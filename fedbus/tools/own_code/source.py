@@ -20,6 +20,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from fedbus.agents.core.schemas.real_users import Problem
+from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.bus.errors import FedbusError
 
 FLOWER = "flower:"
@@ -161,7 +162,7 @@ def _flower_app(folder: Path) -> Source:
         table = tomllib.loads(files["pyproject.toml"].decode())["tool"]["flwr"]["app"]
         app = table["components"]["clientapp"]
         server_app = str(table["components"].get("serverapp", ""))
-        config = dict(_flattened(table.get("config", {})))
+        config = dict(flat(table.get("config", {})))
     except (ValueError, KeyError, TypeError) as error:
         message = f"{folder / 'pyproject.toml'} names no clientapp in [tool.flwr.app.components]: {error!r}"
         raise OwnCodeError(message) from None
@@ -191,12 +192,3 @@ def _modules_below(folder: Path) -> dict[str, bytes]:
 
 def _can_be_package(folder_name: str) -> bool:
     return folder_name.isidentifier() and folder_name != "build"
-
-
-def _flattened(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the values of nested tables under dotted keys, as Flower's run config names them."""
-    for name, value in table.items():
-        if isinstance(value, dict):
-            yield from _flattened(value, f"{prefix}{name}.")
-        else:
-            yield prefix + name, value
