@@ -45,7 +45,6 @@ OF_RUN = (
     "preview",
     "schema",
     "standardisation",
-    "scaling",
     "photos",
     "truth",
 )
@@ -113,7 +112,7 @@ async def test_paths_show_only_its_run(gateway: Gateway) -> None:
                         allowed.add(path.removeprefix("/runs/{run}/"))
                     else:
                         assert answer.status_code in (403, 404), path
-        assert allowed == {"/me", "/runs", *OF_RUN} - {"scaling"}
+        assert allowed == {"/me", "/runs", *OF_RUN}
         for path in ("/metrics", "/status", "/runs/shop/rounds/1/users/u0/audit"):
             assert (await http.get(path)).text.endswith("[one_run]\n")
 
