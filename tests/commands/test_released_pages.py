@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,8 @@ from tests.commands.test_pages import ELSEWHERE, follow_page, reading
 from tests.stored.released_manual import released_files
 
 AGENTS = "docs/use/agents.md"
+NEED_MORE = {*ELSEWHERE, "browser_client/package/README.md"}
+"""Pages that need more than a folder, such as a web page. Today's versions have tests of their own."""
 
 
 def programs_of(page: str) -> set[str]:
@@ -23,10 +26,14 @@ PAGES = {name: page for name, page in released_files().items() if name.endswith(
 
 @pytest.mark.docs
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize("name", sorted(PAGES.keys() - ELSEWHERE))
-@pytest.mark.in_ci("README.md")
+@pytest.mark.parametrize("name", sorted(PAGES.keys() - NEED_MORE))
+@pytest.mark.in_ci(
+    "docs/browsers/labels.md", "docs/operate/security.md", "docs/reference/protocol.md", "docs/sites/studies.md"
+)
 def test_a_page_works_as_printed(name: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
-    follow_page(name, PAGES[name], tmp_path, request)
+    # Sites now ask before they send anything, so the changelog tells scripts to pass this option.
+    page = re.sub(r"(?m)^(fedbus site join .* -o \w+)", r"\1 --no-ask", PAGES[name])
+    follow_page(name, page, tmp_path, request)
 
 
 @pytest.mark.docs
@@ -40,7 +47,7 @@ async def test_the_own_agents_of_the_guide_work(shell: Shell) -> None:
     assert "identical to the recorded one" in said["replay"]
 
 
-@pytest.mark.parametrize("name", sorted(PAGES.keys() & ELSEWHERE))
+@pytest.mark.parametrize("name", sorted(PAGES.keys() & NEED_MORE))
 def test_the_tests_of_todays_pages_run_the_other_programs(name: str) -> None:
     """If you change such a program on today's page, add a test here that runs the released one."""
     changed = programs_of(PAGES[name]) - programs_of((ROOT / name).read_text())
