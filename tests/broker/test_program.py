@@ -46,7 +46,7 @@ async def test_events_come_live_and_again_however_late(fedbus_bus: fedbus.Fedbus
 async def test_a_connection_and_a_run_can_be_constructed_from_a_bus_alone(fedbus_system: InstanceInfo) -> None:
     async with Bus.connect(fedbus_system.settings(), name="program") as bus, asyncio.TaskGroup() as group:
         connection = fedbus.Fedbus(bus, group, "http://dashboard")
-        assert connection.dashboard == fedbus.Fedbus(bus, group, page="http://dashboard").dashboard
+        assert connection.dashboard == "http://dashboard"
         followed = await connection.start(go=False, **SMALL)
         waited, watched, reported = (fedbus.Run(bus, followed.name) for _ in range(3))
         assert await waited.obstacles() == []
