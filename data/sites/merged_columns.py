@@ -13,10 +13,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.data.checks.persons import has_person_number_name
 from fedbus.data.examples import MAX_RANGE_RATIO
 from fedbus.data.sites.codings import other_codings, report_reversed
-from fedbus.data.sites.column_kinds import ANY_WORD, has_id_name
+from fedbus.data.sites.column_kinds import has_id_name
 from fedbus.data.sites.column_types import guessed_type
 from fedbus.data.sites.merged_spellings import distinct_spellings
 from fedbus.data.sites.region_columns import names_regions
@@ -39,7 +38,7 @@ from fedbus.data.tables.schema import (
 )
 from fedbus.data.tables.series import series_of
 from fedbus.data.tables.spellings import category_key, word_key
-from fedbus.data.tables.useless_columns import CONSTANT, ID, MANY_ROWS, PERSON_COLUMN, is_id
+from fedbus.data.tables.useless_columns import CONSTANT, ID, MANY_ROWS
 from fedbus.data.wording import Note, listed, quoted
 
 FREE_TEXT = "free text"
@@ -87,7 +86,7 @@ def _why_left_out(name: str, columns: BySite, shown: BySite, sites: Sequence[str
             f"{sites_that(withholding, 'takes', 'take')} {name} for {reason}, so it is left out; to use it, join "
             f"there with --allow {quoted(name)}"
         )
-    if has_ids or _is_id_of_earlier_sites(name):
+    if has_ids:
         return kind_of_ids
     if lacking := [site for site in sites if site not in columns]:
         disagreement = f"is missing at {listed(lacking)}"
@@ -101,11 +100,6 @@ def _why_left_out(name: str, columns: BySite, shown: BySite, sites: Sequence[str
         return ""
     conflict(f"{name} {disagreement}, so it is left out")
     return f"it {disagreement}"
-
-
-def _is_id_of_earlier_sites(name: str) -> bool:
-    """Return whether a name such as `patient_num` marks an id, which released sites describe without `--allow`."""
-    return has_person_number_name(name) and not (PERSON_COLUMN.fullmatch(name) or is_id(name, ANY_WORD))
 
 
 def _has_numbers(shown: BySite) -> bool:

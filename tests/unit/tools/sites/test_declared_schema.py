@@ -274,19 +274,24 @@ def test_a_summary_does_not_tell_how_many_of_a_few_missing_values_are_invalid_va
     assert len({summary_of(site("lyon", table, held_out=Path("lyon.csv"))) for table in tables}) == 1
 
 
-def test_summaries_of_released_sites_give_numbers_and_no_ids() -> None:
+def test_lab_values_that_one_site_takes_for_words_are_numbers() -> None:
     summaries = {name: json.loads(summary_of(site(name, rows(100, crp=[*range(5, 40)])))) for name in ("new", "old")}
     count = summaries["old"]["training_examples"]
-    sums = [{"summed": count, "sum": 20 * count, "sum_of_squares": 500 * count}]
     summaries["old"]["columns"][-1] = {"name": "crp", "type": "words", "count": count, "frequent": {"<5": 30, "6": 12}}
-    for summary in summaries.values():
-        summary["columns"].append({"name": "patient_num", "type": "number", "count": count, "sums": sums})
     checks: list[str] = []
     content, _ = merged_schema(
         {name: json.dumps(it).encode() for name, it in summaries.items()}, "ill", check=checks.append
     )
     assert [(it["name"], it["type"]) for it in json.loads(content)["columns"]] == [("age", "number"), ("crp", "number")]
     assert "cells at old that are not numbers" in checks[0]
+
+
+@pytest.mark.parametrize(("allowed", "inputs"), [((), ["age"]), (("patient_num",), ["age", "patient_num"])])
+def test_a_column_named_like_an_id_is_an_input_if_the_sites_allow_it(allowed: tuple, inputs: list[str]) -> None:
+    table = rows(100, patient_num=[*range(5, 40)])
+    summaries = {name: summary_of(site(name, table, allowed=allowed)) for name in ("lyon", "bern")}
+    content, _ = merged_schema(summaries, "ill")
+    assert [column["name"] for column in json.loads(content)["columns"]] == inputs
 
 
 def test_an_entry_is_one_line_and_its_scale_follows_a_new_type() -> None:
