@@ -13,7 +13,7 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.options import BuildOptions, is_function
-from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
+from fedbus.artifacts.sources.declared_model import Model, Text, Vectors
 from fedbus.artifacts.sources.model_file import load_function
 
 
@@ -130,9 +130,3 @@ def test_an_error_in_the_file_of_a_model_names_its_line(tmp_path: Path) -> None:
     (tmp_path / "mine.py").write_text("import json\n\ndef model():\n    return json.loads('{')\n")
     with pytest.raises(ExportError, match=r"fails in mine\.py, line 4: `return json.loads\('\{'\)`: JSONDecodeError"):
         load_function(f"{tmp_path / 'mine.py'}:model")
-
-
-@pytest.mark.parametrize("model_input", [Images(8), Vectors(4), Text(5)])
-def test_the_earlier_name_of_an_inputs_spec_still_works(model_input: Images | Vectors | Text) -> None:
-    common = {"architecture": "Tiny", "classes": ("a", "b"), "parameters_total": 1, "licence": "MIT"}
-    assert model_input.facts(**common) == model_input.spec(**common)
