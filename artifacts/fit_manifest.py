@@ -45,7 +45,7 @@ class StudyManifest(ManifestPart):
     """The manifest of a plan. Its only file has the role `trainable`, and is the base model, which contains the plan.
 
     Attributes:
-        analyses: their number. Sites that know no plans reject this field, and then ask for an upgrade.
+        analyses: their number.
     """
 
     version: Literal[1] = 1

@@ -31,9 +31,6 @@ def open_device(name: str) -> torch.device:
         DeviceError: this machine or this build of torch does not have it.
     """
     kind, _, number = name.partition(":")
-    # `computing` needs this attribute, which torch 2.9 has added.
-    if not hasattr(torch.backends.cudnn, "conv"):
-        raise DeviceError(f"torch {torch.__version__} is too old for simulations", hint="install torch 2.9 or later")
     if kind == "mps" and not torch.backends.mps.is_available():
         raise DeviceError("torch finds no Apple GPU", hint="use --device cpu, or omit --device")
     if kind == "cuda" and not torch.backends.cuda.is_built():

@@ -48,7 +48,7 @@ from fedbus.data.wording import quoted
 FEW_VALUES = 20
 """Most distinct numbers in a column whose frequent values are listed, because they may be classes."""
 SHORT_YEARS = "two-digit years"
-"""The `unit` of a column of dates without centuries. Released coordinators would reject a new field."""
+"""The `unit` of a column of dates without centuries."""
 _PEEKED_ROWS = 1_000
 _MAX_NAME = 200
 """Most characters in the name of a column, or in a unit."""
@@ -78,8 +78,7 @@ class ColumnSummary(Frozen):
     """A column. `count` cells have its type, and `sums` has an entry for each number in a cell.
 
     Rows that are in neither `count` nor `gaps` are invalid values, such as `<5` among numbers. If those are rare, all
-    but one count as missing. They have no field of their own, because released coordinators would reject the whole
-    summary.
+    but one count as missing.
 
     `frequent` has the rows of each frequent value, or is None if the values are no categories. A summary with noise
     has no sums. Its numbers have `magnitudes`, and `noise` is the standard deviation in each count of the column.

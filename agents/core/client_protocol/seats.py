@@ -1,7 +1,7 @@
 """Track which process uses the token of each site, so that the gateway can refuse a second one.
 
-A process has the token's seat while it is connected to any gateway. It names itself with a random ID. Sites of earlier
-versions send none, so their ID is empty.
+A process has the token's seat while it is connected to any gateway. It names itself with a random ID. The ID is empty
+if a proxy has removed its header.
 """
 
 from __future__ import annotations

@@ -26,6 +26,7 @@ class ClientInfo(Frozen):
 
     version: str = Field(description="version of fedbus")
     protocols: tuple[int, ...] = Field(description="versions of the client protocol that the gateway accepts")
+    # Without this field, an outdated package would report an invalid response instead of its version.
     hello: tuple[str, ...] = Field(description="fields that the gateway accepts in `hello`; it rejects others")
     origin_allowed: bool = Field(description="the page that asks may connect")
     package: str = Field(description="file name of the tarball for npm")

@@ -19,8 +19,6 @@ import type { RunSource } from './worker/messages';
 
 /** What a page finds out about a gateway before it trains. It includes only the runs that the token may see. */
 export interface Survey {
-  /** The gateway's version, the protocols that it speaks, and whether it accepts this page's origin. */
-  readonly info: ClientInfo;
   /**
    * The unfinished runs that the page can train. Runs at sites are left out, because only the invited sites train them.
    * A run with visitors is included only if no other run is open.
@@ -98,7 +96,7 @@ export class Gateway {
     const { role, run } = await this.#get('me', Me);
     if (role === 'watch') throw new FedbusError('role', 'this token may watch, but not train');
     const isForOneRun = run !== null;
-    return { info, isForOneRun, ...(await this.runs(isForOneRun)) };
+    return { isForOneRun, ...(await this.runs(isForOneRun)) };
   }
 
   /** Return the part of a survey that changes as runs begin and end. */

@@ -57,10 +57,7 @@ export class Visit extends TabClient {
   readonly #onMessage: VisitListeners['onMessage'];
   #hasEnded = false;
 
-  /**
-   * `survey` is what the gateway has reported about itself and the token, such as the fields of the greeting that it
-   * accepts (`info.hello`). `earlierUpdates` were accepted in earlier visits. Nothing is reported after `end`.
-   */
+  /** `earlierUpdates` were accepted in earlier visits. Nothing is reported after `end`. */
   constructor(
     settings: Settings,
     { name = secretName(), keepScreenOn = false }: ClientOptions,

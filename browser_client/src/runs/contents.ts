@@ -10,7 +10,7 @@ import type { DataOf } from './entry';
 /** What follows from the task type, such as classes. `TaskTraits` in agents/core/learning/task_types describes it. */
 export type TaskTraits = Readonly<typeof CLASSIFIER_TRAITS>;
 
-/** Return the traits of a task type. An unknown type, as from a later version of fedbus, counts as a classifier. */
+/** Return the traits of a task type. One that `TRAITS` does not list is a classifier. */
 export const traitsOf = (kind: string): TaskTraits =>
   Object.hasOwn(TRAITS, kind) ? TRAITS[kind as keyof typeof TRAITS] : CLASSIFIER_TRAITS;
 
@@ -90,7 +90,7 @@ export function contentsOf({
   if (config.fit !== null) Object.assign(has, OF_FITS);
   if (config.protection) Object.assign(has, { user_figures: false, masks: true, helpers: config.protection.helpers });
   has.labeller = has.labels && config.labelling.provider !== 'truth';
-  // Earlier versions did not record a new head. Class sums start from one, unless they continue another run.
+  // Class sums start from a new head, unless they continue another run.
   const hasNewHead = new_head || (config.strategy === 'class-sums' && forked_from === null);
   has.untrained_base = has.labeller && hasNewHead;
   return has;

@@ -13,7 +13,7 @@ export const CLASS_MEASURE_KEYS = Object.keys(CLASS_MEASURES) as readonly ClassM
 
 export const MEASURE_KEYS = Object.keys(MEASURES) as readonly (keyof typeof MEASURES)[];
 
-/** Return the key of a criterion's measure. An unknown measure, as from a later version, counts as the accuracy. */
+/** Return the key of a criterion's measure. An unknown measure counts as the accuracy. */
 export const keyOf = (criterion: string): keyof typeof MEASURES =>
   MEASURE_KEYS.find((key) => key === criterion.split(':')[0]) ?? DEFAULT_CRITERION;
 

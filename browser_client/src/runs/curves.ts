@@ -45,8 +45,8 @@ export interface LossCurve {
 }
 
 /**
- * Return the loss by step of one task. Of a long training, `losses` has only `MAX_LOSSES` evenly spread steps. Older
- * clients leave it empty, and report only the `first` and `last` loss. In both cases, the number of steps is unknown,
+ * Return the loss by step of one task. Of a long training, `losses` has only `MAX_LOSSES` evenly spread steps. A
+ * client may leave it empty, and report only the `first` and `last` loss. In both cases, the number of steps is unknown,
  * so the x values are percentages.
  */
 export function lossCurve(losses: ReportedMetrics['losses'], first: number | null, last: number | null): LossCurve {

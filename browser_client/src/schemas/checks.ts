@@ -99,8 +99,8 @@ function objectAt(value: unknown, where: string): Readonly<Record<string, unknow
 }
 
 /**
- * Check an object with at least these fields. Other fields are dropped, so that a newer peer may add some. The check
- * keeps its `shape`, from which another one can be derived.
+ * Check an object with at least these fields. Other fields are dropped, so that a reader names only what it needs. The
+ * check keeps its `shape`, from which another one can be derived.
  */
 // @__NO_SIDE_EFFECTS__
 export function record<S extends Shape>(shape: S): Check<{ readonly [K in keyof S]: Checked<S[K]> }> & { shape: S } {

@@ -39,9 +39,7 @@ export function encodeUpdate(delta: Float32Array<ArrayBuffer>, encoding: string)
   if (encoding === 'float32') return new Uint8Array(delta.buffer, delta.byteOffset, delta.byteLength);
   if (encoding === 'float16') return new Uint8Array(Uint16Array.from(delta, halfBits).buffer);
   if (encoding === 'int8') return encodeInt8(delta);
-  throw new EncodingError(
-    `unknown encoding ${JSON.stringify(encoding)} for updates. Reload the page to get a newer client`,
-  );
+  throw new EncodingError(`unknown encoding ${JSON.stringify(encoding)} for updates`);
 }
 
 function checkFinite(values: Float32Array): void {

@@ -46,7 +46,7 @@ class DeclaredColumn(Frozen):
     unit: Name = ""
     missing: tuple[FiniteFloat | Name, ...] = Field(default=(), max_length=limits.MAX_LISTED_VALUES)
     misfits: Literal["stop", "missing"] = "stop"
-    merges_spellings: bool = optional(False, "sites of c3590a83f cannot read a plan that sets it")
+    merges_spellings: bool = optional(False, "true if words that differ only in case are one category")
     bounds: bool = optional(False, "true if a cell such as <0.5 counts as its limit")
     accept: tuple[Accepted, ...] = optional((), "far numbers that are real, or real differences between the sites")
 

@@ -51,7 +51,7 @@ class StudyUpload:
         try:
             study = Study.model_validate_json(line)
         except ValidationError as error:
-            raise _unreadable(error) from None
+            raise InvalidRequestError(describe_error(error)) from None
         _check_sizes(study)
         return study
 
@@ -96,13 +96,9 @@ def _check_complete(study: Study, folder: Path) -> None:
         manifest = parse_manifest(study.config.kind, content, study.config.fit)
         listed = {reference.ref for reference in references(ManifestFiles.model_validate_json(content))}
     except ValidationError as error:
-        raise _unreadable(error) from None
+        raise InvalidRequestError(describe_error(error)) from None
     # Sites keep their examples, so a valid dataset refers to no object at all.
     if any(references(dataset)) or listed != set(study.files):
         raise InvalidRequestError("the run names objects that the request does not contain")
     if TRAINABLE not in manifest.files or manifest.files[TRAINABLE].size != study.base_model.size:
         raise InvalidRequestError("the first model does not fit its manifest")
-
-
-def _unreadable(error: ValidationError) -> InvalidRequestError:
-    return InvalidRequestError(describe_error(error), hint="install the coordinator's version of fedbus")

@@ -80,7 +80,7 @@ async def test_the_command_takes_addresses_of_pages_and_prints_their_code(nats: 
     assert record.origins == (SHOP, "http://localhost:5173")
 
 
-def test_earlier_gateways_can_read_a_token_without_origins() -> None:
+def test_a_token_without_origins_is_stored_without_the_field() -> None:
     _, record = new_token("train", run="shop")
     assert "origins" not in record.model_dump_json()
 

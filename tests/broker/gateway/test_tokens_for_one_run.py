@@ -80,7 +80,7 @@ async def statuses(http: httpx2.AsyncClient, *refs: Ref) -> list[int]:
     return [(await http.head(path_of(ref))).status_code for ref in refs]
 
 
-def test_only_a_record_for_one_run_has_the_field_which_earlier_gateways_refuse() -> None:
+def test_only_a_record_for_one_run_names_a_run() -> None:
     assert "run" not in new_token("train")[1].model_dump()
     stored = new_token("train", run="shop")[1].model_dump(mode="json")
     assert TokenRecord.model_validate(stored).run == "shop"

@@ -15,7 +15,7 @@ UNTIL_DEATH = DAYS.model_copy(update={"event": "died"})
 
 
 @pytest.mark.parametrize("label", [ClassLabel(name="ill", classes=("no", "yes")), DAYS, UNTIL_DEATH])
-def test_a_released_family_has_its_columns_in_the_fields_that_released_sites_know(label):
+def test_a_released_family_has_its_columns_in_the_fields_that_recordings_have(label):
     formula = formula_of(TableSchema(columns=(AGE,), label=label), None)
 
     assert formula.outcomes.keys() == family_of(formula).outcomes.keys()

@@ -283,7 +283,7 @@ def test_persons_who_are_only_suspected_reach_the_coordinator_as_a_code() -> Non
     assert "lyon: the same persons are in its training data and its test data" in " ".join(run.report().warnings)
 
 
-def test_the_coordinator_keeps_doubts_and_sees_changes_at_sites_of_earlier_versions() -> None:
+def test_the_coordinator_keeps_doubts_and_sees_changes_that_a_site_has_missed() -> None:
     view = RealUserView("lyon")
     view.fold(UserJoined(run="study", user="lyon", examples=800, doubts=("persons",)))
     view.fold(UserJoined(run="study", user="lyon", problem="failed"))

@@ -55,7 +55,7 @@ def test_a_kept_task_of_a_run_that_has_ended_is_acknowledged(waiting: Driver) ->
     assert waiting.only(effects.AckTask).delivery.stored == waiting.tasks[0]
 
 
-def test_a_task_is_not_kept_before_it_is_known_which_clients_are_too_old_for_its_run(waiting: Driver) -> None:
+def test_a_task_is_not_kept_before_it_is_known_which_clients_may_join_its_run(waiting: Driver) -> None:
     delivery = Delivery(waiting.publish(assigned("u0").model_copy(update={"run": "unread"}), reads=False))
     waiting.core.pool.lease_fetched([delivery], NOW)
     assert waiting.only(effects.ReturnTask) == effects.ReturnTask(delivery, RETURN_EVERY_S)
