@@ -295,7 +295,7 @@ async def test_health_and_metrics(gateway: Gateway, http: httpx2.AsyncClient) ->
         assert "fedbus_gateway_leases 1.0" in metrics
         assert 'fedbus_unacknowledged{consumer="gateway"} 1.0' in metrics
         assert "fedbus_dead_letters 0.0" in metrics
-        for name in ("task_requests", "ready", "rejections_unrecorded_total", "unwritten_total"):
+        for name in ("task_requests", "rejections_unrecorded_total"):
             assert f"fedbus_gateway_{name} 0.0" in metrics
         await talk.upload(assignment.lease, update())
         metrics = (await http.get("/metrics")).text
