@@ -28,8 +28,8 @@ from fedbus.data.sites.reading import open_source
 from fedbus.statistics.fits.formula import formula_of
 from fedbus.tools.cli.main import app
 from fedbus.tools.sites.audit import entries_in
+from fedbus.tools.sites.budget import other_rows_mark
 from fedbus.tools.sites.context import SiteContext
-from fedbus.tools.sites.fixed_formats import read_formats
 from fedbus.tools.sites.folder import locked
 from fedbus.tools.sites.learner import SiteRun
 from fedbus.tools.sites.private.reading import read_divided
@@ -129,7 +129,7 @@ def test_the_budget_stays_spent_and_the_open_study_keeps_its_rows(site: Site, sa
     before = json.loads(Path("lyon/.budget/ledger.json").read_bytes())
 
     setup = site.join(LYON).setup
-    assert (setup.budget.epsilon, read_formats(setup.budget).has_other_rows) == (8, False)
+    assert (setup.budget.epsilon, other_rows_mark(setup.budget.folder).exists()) == (8, False)
     costs = {key: account.cost for key, account in setup.budget.ledger.accounts.items()}
     assert costs == {key: account["cost"] for key, account in before["accounts"].items()}
     run, _ = stored_run("lyon", "noisy")

@@ -132,6 +132,14 @@ def formats_file(folder: Path) -> Path:
     return folder / BUDGET / "formats.json"
 
 
+def other_rows_mark(folder: Path) -> Path:
+    """Return the mark of a site that has answered on other rows of its file, before it fixed a format.
+
+    A study that began then would now hold out other rows. The mark outlasts the formats, which operators may delete.
+    """
+    return folder / BUDGET / "other-rows"
+
+
 def ledger_file(folder: Path) -> Path:
     """Return the file of the ledger in a site's folder."""
     return folder / BUDGET / "ledger.json"

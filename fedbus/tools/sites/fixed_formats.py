@@ -26,16 +26,10 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 
 
 class Formats(BaseModel):
-    """The formats of a site's files.
-
-    Attributes:
-        has_other_rows: whether the site has answered on other rows of the same file before it fixed a format, for
-            example without a line of totals. A study that began then would now hold out other rows.
-    """
+    """The formats of a site's files."""
 
     data: TableFormat | None = None
     held_out: TableFormat | None = None
-    has_other_rows: bool = False
 
 
 def read_formats(budget: RowBudget) -> Formats:

@@ -31,7 +31,7 @@ from fedbus.bus.process.private import private_folder
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.split_rule import Split
 from fedbus.tools.sites.audit import SENT_LOG, entries_in
-from fedbus.tools.sites.budget import Ledger, copy_file, formats_file, ledger_file
+from fedbus.tools.sites.budget import Ledger, copy_file, formats_file, ledger_file, other_rows_mark
 from fedbus.tools.sites.followed_run import WORK
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.protections import Protections, ProtectionUse
@@ -48,8 +48,6 @@ _ANY_HELPER = ProtectionUse(option="helper", subject="NAME", value=None)
 """Marks that the site has refused a run for its lack of masks or noise. Its exact demand is unknown."""
 _ALL_BUT = "all columns but"
 """The subject of a ``--without`` that marks unknown columns. Its value lists those of the last summary, as JSON."""
-_UNCOMPARED = b'{"has_other_rows": true}'
-"""The fixed formats of a site that has answered without any, until its rows are compared."""
 _ADDED_ARRAYS = {"undecided": np.uint8, "number_questions": str, "number_columns": str, "digests": np.uint16}
 """What the first records of ``released_subsets.py`` lack."""
 
@@ -81,8 +79,10 @@ def complete_protections(remembered: Protections, given: Protections, data: Path
 
 def complete_formats(setup: SiteSetup) -> None:
     """Remove the mark of ``migrate`` if the fixed format finds as many rows as the readers without one."""
-    path = formats_file(setup.budget.folder) if setup.budget else None
-    if path is None or not path.is_file() or path.read_bytes() != _UNCOMPARED:
+    if setup.budget is None:
+        return
+    mark = other_rows_mark(setup.budget.folder)
+    if not mark.exists() or formats_file(setup.budget.folder).exists():
         return
     from fedbus.data.formats.fixed.finding import find_format
     from fedbus.data.sites.reading import open_source, unpacked
@@ -92,7 +92,7 @@ def complete_formats(setup: SiteSetup) -> None:
         _, table = find_format(unpacked(setup.data, stack), setup.without)
         guessed = stack.enter_context(open_source(setup.data, setup.held_out, setup.without, lambda _: None))
         if len(guessed.data) == len(table):
-            path.unlink()
+            mark.unlink()
 
 
 def _other_columns(data: Path, sent: list[str]) -> list[str]:
@@ -156,8 +156,11 @@ def _copy_ledger(folder: Path) -> None:
 def _mark_guessed_rows(folder: Path) -> None:
     """Mark a site whose studies have paid for rows that it has read without a fixed format."""
     ledger = Ledger.of_site(folder)
-    if ledger and any(account.versions for account in ledger.accounts.values()) and not formats_file(folder).exists():
-        write_atomically(formats_file(folder), _UNCOMPARED)
+    if not ledger or not any(account.versions for account in ledger.accounts.values()):
+        return
+    formats = formats_file(folder)
+    if not formats.exists() or re.search(rb'"has_other_rows":\s*true', formats.read_bytes()):
+        write_atomically(other_rows_mark(folder), b"")
 
 
 def _complete_subsets(folder: Path) -> None:

@@ -28,8 +28,8 @@ from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of, quoted
 from fedbus.statistics.fits.formula import Formula, Rows
+from fedbus.tools.sites.budget import other_rows_mark
 from fedbus.tools.sites.data_files import opened_data
-from fedbus.tools.sites.fixed_formats import read_formats
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.own_schema import write_own_schema
 from fedbus.tools.sites.private.releases import Releases
@@ -63,7 +63,7 @@ def read_divided(setup: SiteSetup, run: SiteRun, formula: Formula, releases: Rel
         id_column, ids = ids_of(source, setup)
         # Keep the site's own headers and notation of numbers and dates, so that the exported model can read its files.
         write_own_schema(setup, run, source, schema.model_copy(update=source.contents.notation._asdict()))
-    if setup.budget and read_formats(setup.budget).has_other_rows:
+    if setup.budget and other_rows_mark(setup.budget.folder).exists():
         version += " in a fixed format"
     if separate:
         return DividedRows(rows, separate[0], version)

@@ -114,10 +114,26 @@ def test_a_migrated_folder_keeps_its_summary_and_scores_only_the_same_held_out_r
     FORMATS.unlink()
     migrate(Path())
 
+    # A refusal advises to delete the formats, so the second start is without them again.
+    for _ in range(2):
+        site = replace(site, budget=RowBudget(Path(), 3))
+        complete_formats(site)
+        assert first_summary(site) == summary
+        assert (Asked(site, row_epsilon=2).scores(formula.state(ROUNDS)).problem != "kept") == is_scored
+        FORMATS.unlink()
+
+
+def test_a_migration_keeps_the_mark_that_was_stored_with_the_formats() -> None:
+    paid(HEADER, *LINES)
+    site = private(HEADER, *LINES)
+    formula = Asked(site, row_epsilon=2)
+    formula.sums(formula.state())
+    FORMATS.write_text(FORMATS.read_text().replace("{", '{"has_other_rows": true,', 1))
+    migrate(Path())
+
     site = replace(site, budget=RowBudget(Path(), 3))
     complete_formats(site)
-    assert first_summary(site) == summary
-    assert (Asked(site, row_epsilon=2).scores(formula.state(ROUNDS)).problem != "kept") == is_scored
+    assert Asked(site, row_epsilon=2).scores(formula.state(ROUNDS)).problem == "kept"
 
 
 def test_broken_json_is_refused_with_its_cause() -> None:
