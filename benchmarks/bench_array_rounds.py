@@ -34,8 +34,8 @@ from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
 from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.artifacts.engines.many_users import ManyUsersEngine
 from fedbus.artifacts.manifest import STEP, load_manifest
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from tests.support.resolving import resolve_settings
 
 
 def array_rounds(run: SimulatedBus, folder: Path, *, trains: bool, hashes: bool) -> float:

@@ -23,10 +23,10 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.system.local_system import System, running_system
+from tests.support.resolving import resolve_settings
 
 LIVES = (None, 2.0, 1.0, 0.75, 0.5)
 """Mean lifetimes of a client, as multiples of a task's duration. None means that clients never leave."""

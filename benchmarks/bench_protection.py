@@ -33,12 +33,12 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.local_clients import client_commands
 from fedbus.tools.system.local_system import running_system
+from tests.support.resolving import resolve_settings
 
 OTHER_HELPER = "north"
 ROUNDS = {10: 8, 100: 4, 1_000: 2}

@@ -35,8 +35,8 @@ from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
 from fedbus.tools.analysis.verify import verify_runs
 from fedbus.tools.run_control.run_data import user_name
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.system.local_system import System, running_system
+from tests.support.resolving import resolve_settings
 
 # Timeout of one run, and interval between memory samples, in seconds.
 RUN_S = 1_800.0

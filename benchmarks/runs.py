@@ -18,13 +18,13 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.system.client_mix import ClientMix
 from fedbus.tools.system.local_clients import client_commands
 from fedbus.tools.system.local_system import running_system
+from tests.support.resolving import resolve_settings
 
 # Timeout of one run in seconds.
 RUN_S = 900.0

@@ -51,7 +51,6 @@ class BusStatistics:
         conflicts: events that were refused, because a different one was in the stream already.
         losses: how often the connection was lost.
         retries: requests that were repeated because the broker did not answer or was not ready.
-        unsent: live messages that were dropped because there was no connection.
         bytes_in: bytes received.
         bytes_out: bytes sent.
     """
@@ -62,7 +61,6 @@ class BusStatistics:
     conflicts: int
     losses: int
     retries: int
-    unsent: int
     bytes_in: int
     bytes_out: int
 
@@ -85,7 +83,6 @@ class Bus:
         self.connection = link
         self._source = f"fedbus/{name}/{os.getpid()}"
         self.pipeline = Pipeline(link)
-        self._unsent = 0
         self._reported_cpu_ms = _cpu_ms()
         self.consumers: set[PullConsumer] = set()
         self.objects = ObjectStore(link, self.pipeline)
@@ -356,8 +353,6 @@ class Bus:
         # A late live message is useless, so it must not fill the buffer of a client that reconnects.
         if self.connection.is_up:
             await self.connection.nc.publish(live_subject(live), live.model_dump_json().encode())
-        else:
-            self._unsent += 1
 
     @contextlib.asynccontextmanager
     async def subscribe_live[L: Live](self, message_type: type[L], **tokens: str) -> AsyncIterator[LiveReader[L]]:
@@ -380,7 +375,6 @@ class Bus:
             conflicts=self._publisher.conflicts,
             losses=self.connection.losses,
             retries=self.connection.retries,
-            unsent=self._unsent,
             bytes_in=self.connection.nc.stats["in_bytes"],
             bytes_out=self.connection.nc.stats["out_bytes"],
         )

@@ -149,19 +149,11 @@ class EventBus(Protocol):
     async def publish_many(self, payloads: Iterable[Payload], *, cause: Event | None = None) -> list[Published]:
         """Publish several events. If some conflict, write all the others, and then raise the first conflict."""
 
-    async def publish_all(
-        self, events: Sequence[tuple[Payload, Event | None]]
-    ) -> list[Published | ConflictingEventError]:
-        """Publish several events, each with its cause. Conflicts are in the result instead of being raised."""
-
     async def find(self, subject: str) -> Stored | None:
         """Return the event on ``subject``, or ``None``."""
 
     async def newest(self, filter: str) -> Stored | None:
         """Return the newest event that matches ``filter``, or ``None``."""
-
-    async def last_sequence(self) -> int:
-        """Return the sequence of the newest event of all runs, or 0."""
 
     def follow(
         self, filter: str | Sequence[str], *, after: int = 0, live: bool = True, essential: bool = False

@@ -38,7 +38,7 @@ class ConvNext:
     """The ``VisionModel`` for ``CONVNEXT``. Opening it raises ExportError if it cannot be downloaded.
 
     Args:
-        graph: an ONNX model to run instead of the int8 one, such as ``float32_graph()`` for a comparison.
+        graph: an ONNX model to run instead of the int8 one, such as ``float32_model()`` for a comparison.
     """
 
     def __init__(self, graph: bytes | None = None) -> None:
@@ -68,12 +68,8 @@ class ConvNext:
         return np.divide(values - self._mean, self._std, dtype=np.float32)
 
 
-def float32_graph() -> bytes:
+def float32_model() -> onnx.ModelProto:
     """Return the ONNX model with the published weights."""
-    return bytes(_float32_model().SerializeToString())
-
-
-def _float32_model() -> onnx.ModelProto:
     return convnext_graph(load_file(_weights_file()), SIDE)
 
 
@@ -85,4 +81,4 @@ def _weights_file() -> Path:
 
 def _int8_graph() -> bytes:
     key = hashlib.sha256(f"{_BUILD} {_weights_file()}".encode()).hexdigest()
-    return int8_graph(f"convnext-{key[:12]}", lambda: quantized(_float32_model(), "int8"))
+    return int8_graph(f"convnext-{key[:12]}", lambda: quantized(float32_model(), "int8"))

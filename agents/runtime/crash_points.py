@@ -50,14 +50,6 @@ CLIENT = (
     "client.committed",
     "client.update_sent",
 )
-IN_CHUNKS = (
-    "gateway.upload_begun",
-    "gateway.chunk_written",
-    "client.upload_begun",
-    "client.chunk_sent",
-    "client.committed",
-)
-"""Reached only by updates that are uploaded in chunks, because they do not fit into one frame."""
 SHARING_POINTS = ("aggregator.sum_put", "aggregator.merged")
 """Reached only if several aggregators split a round."""
 RARE_POINTS = ("aggregator.failing", "dispatcher.runs.settled", *SHARING_POINTS)
@@ -74,7 +66,7 @@ PROTECTED_POINTS = (
 )
 """Reached only in protected runs."""
 POINTS = (*LABELLER, *DISPATCHER, *AGGREGATOR, *EVALUATOR, *GATEWAY, *CLIENT)
-"""The points of an ordinary successful run, including those of ``IN_CHUNKS``."""
+"""The points of an ordinary successful run, including those of uploads in chunks."""
 
 
 def check_crash_points() -> None:

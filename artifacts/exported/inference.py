@@ -23,18 +23,9 @@ SCALING_KEY = "fedbus.scaling"
 standardisation of its input values as JSON (`Scaling`), if the model has one."""
 
 
-def inference_model(
-    manifest: ArtifactManifest,
-    files: Mapping[str, Path],
-    weights: Weights,
-    *,
-    scaling: Scaling | None = None,
-    eight_bits: bool = False,
-    **properties: str,
-) -> bytes:
+def inference_model(manifest: ArtifactManifest, files: Mapping[str, Path], weights: Weights) -> bytes:
     """Return the result of `inference_pieces` in one piece."""
-    pieces = inference_pieces(manifest, files, weights, scaling=scaling, eight_bits=eight_bits, properties=properties)
-    return b"".join(pieces)
+    return b"".join(inference_pieces(manifest, files, weights, properties={}))
 
 
 def inference_pieces(

@@ -12,7 +12,7 @@ from pathlib import Path
 import fedbus
 from benchmarks.peers.ours import rounds_of
 from benchmarks.peers.task import SETTINGS, Recipe
-from fedbus.tools.simulation.custom_training import UserTask
+from fedbus import UserTask
 from fedbus.tools.simulation.round_data import Vector
 
 

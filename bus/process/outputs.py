@@ -52,9 +52,9 @@ def together(folder: Path) -> Iterator[Change]:
         yield change
 
 
-def write_unlisted(path: Path, content: bytes, *, durable: bool = True) -> None:
+def write_unlisted(path: Path, content: bytes) -> None:
     """Write a file as ``Output.write`` does, but without a check or a receipt."""
-    with _writing(path, None, durable=durable) as stream:
+    with _writing(path, None, durable=True) as stream:
         stream.write(content)
 
 

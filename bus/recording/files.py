@@ -68,11 +68,10 @@ class RecordingContent:
 
 @dataclass(frozen=True)
 class RecordingCounts:
-    """How much ``record`` wrote. ``object_bytes`` is the size before base64 and compression."""
+    """How much ``record`` wrote."""
 
     events: int
     objects: int
-    object_bytes: int
 
 
 class _NotJsonError(ValueError):
@@ -154,7 +153,7 @@ async def record(
         for done, ref in enumerate(refs, 1):
             file.write(object_line(ref, await bus.objects.get(ref)))
             progress(done, len(refs))
-    return RecordingCounts(len(events), len(refs), sum(ref.size for ref in refs))
+    return RecordingCounts(len(events), len(refs))
 
 
 def load_recording(path: Path) -> RecordingContent:

@@ -30,7 +30,6 @@ EVENT_STREAM = "EVENTS"
 DLQ_STREAM = "DLQ"
 TOKEN_STREAM = "TOKENS"
 DELETION_STREAM = "DELETIONS"
-BUCKET = SHARED
 OBJECT_STREAM = stream_of(SHARED)
 LINK_SUBJECT = "ev.site"
 """A subject that edge sites are both allowed and denied to publish on, so that it stays unused.

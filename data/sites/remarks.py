@@ -26,14 +26,9 @@ def sites_that(sites: Collection[str], singular: str, plural: str) -> str:
     return f"{listed(sites)} {singular if len(sites) == 1 else plural}"
 
 
-def category_entry(name: str, categories: Collection[str] = ("FIRST", "SECOND")) -> str:
-    """Return the entry of a column of words, which the analyst can paste into `columns`."""
-    return json.dumps({"type": "category", "name": name, "categories": [*categories]}, ensure_ascii=False)
-
-
 def entry_of(name: str, kind: str) -> str:
     """Return the entry of a column with this type in a summary. Words in capitals are for the analyst to replace."""
     if kind == "words":
-        return category_entry(name)
+        return json.dumps({"type": "category", "name": name, "categories": ["FIRST", "SECOND"]}, ensure_ascii=False)
     further = {"number": ', "low": LOW, "high": HIGH', "date": ', "first": "YYYY-MM-DD"'}.get(kind, "")
     return f'{{"type": "{kind}", "name": {json.dumps(name, ensure_ascii=False)}{further}}}'

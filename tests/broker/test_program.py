@@ -18,9 +18,9 @@ from fedbus.data.samples import write_images
 from fedbus.session import DisconnectedError
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.run_commands import RoundRefusedError, RunNameTakenError
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_lookup import RunUnknownError
 from fedbus.tools.system.processes import ProcessFailedError
+from tests.support.resolving import resolve_settings
 
 SMALL = {"users": 3, "images_per_user": 2, "rounds": 1}
 pytestmark = [pytest.mark.timeout(120), pytest.mark.usefixtures("programs_with_fedbus")]

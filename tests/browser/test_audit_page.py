@@ -12,11 +12,11 @@ from playwright.async_api import Browser, expect
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, FITS, problems_of
+from tests.support.resolving import resolve_choices
 from tests.support.small_data import few_held_out
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]

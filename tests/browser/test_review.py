@@ -21,11 +21,11 @@ from fedbus.data.dataset import load_dataset
 from fedbus.tools.review import server
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.server import review_page
-from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.run_control.run_setup import start_run
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
 from tests.support.label_lists import grouped_photos, listed, random_photos, with_originals
+from tests.support.resolving import resolve_choices
 from tests.support.small_data import few_held_out
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")

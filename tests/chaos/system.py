@@ -13,7 +13,6 @@ from pathlib import Path
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.crash_points import IN_CHUNKS
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
@@ -30,6 +29,14 @@ from tests.support.small_data import sources
 RUN = "chaos"
 RUN_S = 150.0
 LEASE_S, HEARTBEAT_S = 2.0, 1.0
+IN_CHUNKS = (
+    "gateway.upload_begun",
+    "gateway.chunk_written",
+    "client.upload_begun",
+    "client.chunk_sent",
+    "client.committed",
+)
+"""Crash points that are reached only by updates that do not fit into one frame."""
 CHUNK_BYTES = 16_000
 """Size of an upload chunk in bytes. It is a third of an update, so that an upload needs several frames."""
 

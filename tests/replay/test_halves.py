@@ -20,13 +20,13 @@ from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.tools.experiments.measures import BEST, RunMeasure
 from fedbus.tools.experiments.scores import read_scores
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from fedbus.tools.sites.common_schema import merged_schema
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.summaries import summary_of
 from fedbus.tools.views.run import RunView
+from tests.support.resolving import resolve_settings
 from tests.support.small_data import sources
 from tests.support.text_sites import CLASSES, built_encoder, write_messages
 

@@ -16,13 +16,13 @@ from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.data.sites.summary import Summary
 from fedbus.statistics.studies.fit import StudyFit
 from fedbus.statistics.studies.model import first_model
-from fedbus.tools.plans.reading import read_plan
+from fedbus.tools.plans.reading import checked_plan
 from fedbus.tools.run_control.fit_start import model_file
-from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.sites.learner import LocalTask, SiteRun, SiteSetup
 from fedbus.tools.sites.opening import first_summary, open_learner, participant_with
 from fedbus.tools.sites.study_request import SiteTerms, run_request
 from tests.support.builders import ANY_REF
+from tests.support.resolving import resolve_choices
 
 SITES = ("bern", "lyon", "oslo")
 DEFAULTS = resolve_choices({}).config
@@ -33,7 +33,7 @@ def plan_of(text: str, data: Path):
     path = data.with_name("plan.toml")
     path.write_text(text)
     summary = Summary.model_validate_json(first_summary(SiteSetup(data)))
-    return read_plan(path, dict.fromkeys(SITES, summary), SITES, is_masked=False, note=lambda sentence: None)
+    return checked_plan(path, dict.fromkeys(SITES, summary), SITES, is_masked=False, note=lambda sentence: None).plan
 
 
 class PlannedSite:

@@ -23,12 +23,12 @@ from fedbus.statistics.fits.noisy.fit import state_of
 from fedbus.statistics.fits.noisy_schedule import ROUNDS
 from fedbus.statistics.fits.noisy_state import Features, NoisyPredictor, NoisyState
 from fedbus.tools.run_control.fit_start import write_fit
-from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.opening import open_learner, participant_with
 from fedbus.tools.starting.site_model import dataset_fields
 from tests.support.builders import ANY_REF
+from tests.support.resolving import resolve_choices
 
 AGE = NumberColumn(name="age", low=30, high=80)
 ILL = ClassLabel(name="ill", classes=("0", "1"))

@@ -60,11 +60,6 @@ def usual_value(numbers: Numbers) -> float:
     return float(distinct[frequencies.argmax()])
 
 
-def unusual_count(numbers: Numbers) -> int:
-    """Return how many numbers differ from the most frequent one."""
-    return int(np.count_nonzero(numbers != usual_value(numbers))) if len(numbers) else 0
-
-
 def is_nearly_constant(rows: float, unusual: float, minimum: int) -> bool:
     """Return whether most rows have one value, so that a sum would describe the few others."""
     return is_small(unusual, minimum) and 2 * unusual <= rows

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Batch, Tensor
 from fedbus.agents.core.learning.score_sums import classifier_sums
-from fedbus.agents.core.learning.scores import ModelScores, losses, scores
+from fedbus.agents.core.learning.scores import ModelScores, scores
 from fedbus.agents.core.learning.selection import shuffled_batches
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.real_users import ScoreSums
@@ -73,10 +73,6 @@ class TaskType(ABC):
     def predictions(self, outputs: NDArray[np.float32]) -> NDArray[np.int64]:
         """Return the label, int64 [n], that each output predicts: the first class with the largest logit."""
         return np.asarray(np.argmax(self.logits(outputs), axis=1), np.int64)
-
-    def losses(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
-        """Return each example's loss, float64 [n], always finite and without regularisation such as label smoothing."""
-        return losses(self.logits(outputs), labels)
 
     def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
         """Return the scores of outputs [n, ...] for labels [n], n >= 1.

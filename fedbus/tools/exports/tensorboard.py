@@ -25,7 +25,6 @@ class Export:
     """Writes an event file into ``FOLDER/RUN``. It replaces the file of an earlier export of this run."""
 
     def __init__(self, run: str, folder: Path) -> None:
-        self._run = run
         self._folder = folder / run
         self._events = import_package("tensorboard.compat.proto.event_pb2", EXTRA)
         self._loaders = import_package("tensorboard.backend.event_processing.event_file_loader", EXTRA)

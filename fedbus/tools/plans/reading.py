@@ -51,13 +51,6 @@ class CheckedPlan(NamedTuple):
     notes: list[str]
 
 
-def read_plan(
-    path: Path, summaries: Mapping[str, Summary], sites: Sequence[str], *, is_masked: bool, note: Note
-) -> StudyPlan:
-    """Return the plan of ``checked_plan``."""
-    return checked_plan(path, summaries, sites, is_masked=is_masked, note=note).plan
-
-
 def checked_plan(
     path: Path, summaries: Mapping[str, Summary], sites: Sequence[str], *, is_masked: bool, note: Note
 ) -> CheckedPlan:

@@ -32,14 +32,14 @@ from fedbus.agents.runtime.gateway_connection import (
     check_gateway_version,
     http_client,
 )
-from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
+from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, CaughtUp, Published
 from fedbus.bus.memory.bus import pattern_of
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.object_references import references
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.subjects import EVENTS, event_subject
+from fedbus.bus.schemas.subjects import event_subject
 from fedbus.bus.schemas.values import Ref
 
 UPLOAD_S = 600.0
@@ -230,12 +230,6 @@ class GatewayBus:
         """Publish events one by one."""
         return [await self.publish(data) for data in payloads]
 
-    async def publish_all(
-        self, events: Sequence[tuple[Payload, Event | None]]
-    ) -> list[Published | ConflictingEventError]:
-        """Publish events one by one."""
-        return [await self.publish(data) for data, _ in events]
-
     async def unreadable_subjects(self, filter: str) -> list[str]:
         """Return an empty list, because only the operator learns of lost events."""
         return []
@@ -247,11 +241,6 @@ class GatewayBus:
     async def newest(self, filter: str) -> Stored | None:
         """Return the newest event that matches ``filter``, or None."""
         return next(reversed(await self._stored([filter])), None)
-
-    async def last_sequence(self) -> int:
-        """Return the sequence of the researcher's newest event, or 0."""
-        newest = await self.newest(EVENTS)
-        return newest.sequence if newest else 0
 
     def follow(
         self, filter: str | Sequence[str], *, after: int = 0, live: bool = True, essential: bool = False

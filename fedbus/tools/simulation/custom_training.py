@@ -15,8 +15,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.bus.errors import FedbusError
-from fedbus.tools.own_code.child.task import UserTask as UserTask
-from fedbus.tools.own_code.child.task import checked_result
+from fedbus.tools.own_code.child.task import UserTask, checked_result
 from fedbus.tools.own_code.child.tensors import split
 from fedbus.tools.own_code.child.wrong_result import WrongResult
 from fedbus.tools.simulation.learner import MAX_ENGINE_NAME, EngineLearner, RunData

@@ -292,11 +292,6 @@ class RunView(RunPhase):
         return result_round(self.scored.values(), self.newest_model_round, has_ended=has_ended, shared=shared)
 
     @property
-    def held_out_accuracy(self) -> dict[int, float]:
-        """The accuracy or R² of each evaluated model on the held-out examples, by round."""
-        return {number: entry.score.value for number, entry in self.scored.items() if entry.score.value is not None}
-
-    @property
     def merits(self) -> dict[int, float]:
         """Each model's merit by round: its score on all held-out examples, with the sign that makes more better.
 

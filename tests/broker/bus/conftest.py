@@ -21,7 +21,7 @@ from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server, find_nats_server
 from fedbus.bus.client import Bus
 from fedbus.bus.objects.bucket import meta_subject
-from fedbus.bus.schemas.subjects import BUCKET
+from fedbus.bus.schemas.buckets import SHARED
 from tests.conftest import wait_for
 
 
@@ -55,8 +55,8 @@ async def plant(js: JetStreamContext, name: str, data: bytes, *, chunk: int = 12
     nuid = uuid.uuid4().hex
     parts = [data[start : start + chunk] for start in range(0, len(data), chunk)]
     for part in parts:
-        await js.publish(f"$O.{BUCKET}.C.{nuid}", part)
-    meta = {"name": name, "bucket": BUCKET, "nuid": nuid, "size": len(data), "chunks": len(parts)}
+        await js.publish(f"$O.{SHARED}.C.{nuid}", part)
+    meta = {"name": name, "bucket": SHARED, "nuid": nuid, "size": len(data), "chunks": len(parts)}
     meta["digest"] = "SHA-256=" + base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode()
     await js.publish(meta_subject(name), json.dumps(meta | {"options": {"max_chunk_size": chunk}}).encode())
 

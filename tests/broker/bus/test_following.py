@@ -109,7 +109,6 @@ async def test_a_single_publish_waits_for_the_broker_to_come_back(tmp_path: Path
         publishing = asyncio.create_task(bus.publish(failed(unique_run)))
         await wait_for(lambda: not bus.statistics().connected)
         await bus.publish_live(Heartbeat(role="r", id="i", time="2026-01-01T00:00:00Z", uptime_s=0))
-        assert bus.statistics().unsent == 1
         await stack.enter_async_context(embedded_server(tmp_path / "store", port=first.port))
         assert (await asyncio.wait_for(publishing, 20)).created
         await stack.pop_all().aclose()

@@ -12,7 +12,8 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.accounts import new_passwords, separate_accounts
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
-from fedbus.bus.schemas.subjects import BUCKET, EVENT_STREAM, events_of
+from fedbus.bus.schemas.buckets import SHARED
+from fedbus.bus.schemas.subjects import EVENT_STREAM, events_of
 from tests.broker.bus.conftest import any_server
 
 
@@ -47,5 +48,5 @@ async def test_a_stock_client_downloads_an_object_that_needs_flow_control(log_in
     content = os.urandom(8 << 20)
     ref = await operator.objects.put(content)
     async with asyncio.timeout(20):
-        store = await agent.connection.js.object_store(BUCKET)
+        store = await agent.connection.js.object_store(SHARED)
         assert (await store.get(ref.name)).data == content

@@ -84,7 +84,7 @@ async def test_a_recording_contains_events_and_objects(bus: Bus, unique_run: str
     assert (recording.run, recording.include, len(recording.events)) == (unique_run, "all", counts.events)
     assert set(recording.objects) == {ref.sha256 for ref in refs.values()}
     assert recording.objects[refs["shard"].sha256] == f"shard of {unique_run}".encode()
-    assert counts.object_bytes == sum(ref.size for ref in refs.values())
+    assert counts.objects == len(recording.objects)
     for stored in recording.events:
         found = await bus.find(stored.event.subject or "")
         assert found == stored

@@ -48,12 +48,12 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.tools.dashboard.routes import with_dashboard
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from tests.broker.agents_at_work import events, of, running, until_event, until_events
 from tests.broker.gateway.conftest import JOIN
 from tests.broker.gateway.documented_protection import ProtectedClient, RunRefused, checked_statements, masked
 from tests.conftest import wait_for
+from tests.support.resolving import resolve_settings
 from tests.support.small_data import sources
 from tests.vectors.protection import protection_cases
 

@@ -80,7 +80,7 @@ def predicted(model: Any, pixels: NDArray[np.float32]) -> NDArray[np.float32]:
 
 def test_the_onnx_model_predicts_what_the_engine_predicts(trained: Trained, tmp_path: Path) -> None:
     path = tmp_path / "inference.onnx"
-    path.write_bytes(inference_model(trained.manifest, trained.files, trained.weights, run="shop"))
+    path.write_bytes(inference_model(trained.manifest, trained.files, trained.weights))
     model = InferenceModel(path)
     assert model.facts == trained.manifest.model
     np.testing.assert_allclose(model.logits(IMAGES), trained.logits, rtol=1e-5, atol=1e-6)

@@ -59,10 +59,6 @@ class Regression(Vectors):
         limits = (self._levels[:-1].astype(np.float64) + self._levels[1:]) / 2
         return np.searchsorted(limits, standardised_estimates(outputs, self._levels)).astype(np.int64)
 
-    def losses(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
-        """Return the squared error of each estimate in standard deviations of the target."""
-        return self._errors(outputs, labels) ** 2
-
     def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
         """Return R², the mean absolute error, the mean loss, and the counts by true and estimated range."""
         errors = self._errors(outputs, labels)

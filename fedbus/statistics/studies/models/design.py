@@ -65,12 +65,6 @@ class DesignColumn(NamedTuple):
         """What identifies it whatever the references are. Two columns can have the same name."""
         return self.term, *(coding.level for coding in self.codings)
 
-    @property
-    def expression(self) -> Expression:
-        """Its value in a row."""
-        operands = tuple(coding.expression for coding in self.codings)
-        return Call(function="*", operands=operands) if len(operands) > 1 else operands[0]
-
 
 def term_name(term: PlanTerm) -> str:
     """Return a term's name in R, such as "arm:age"."""

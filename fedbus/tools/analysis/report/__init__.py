@@ -16,22 +16,13 @@ from fedbus.tools.analysis.report.details import read_details
 from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
 from fedbus.tools.analysis.report.rare_classes import rare_classes_summary
 from fedbus.tools.analysis.report.rounds_text import summary_table
-from fedbus.tools.analysis.report.text import (
-    best_in_words,
-    cost_in_words,
-    means_in_words,
-    privacy_in_words,
-    results_in_words,
-)
+from fedbus.tools.analysis.report.text import cost_in_words, means_in_words, privacy_in_words, results_in_words
 from fedbus.tools.analysis.report.user_text import lowest_users_table, users_caption, users_table
-from fedbus.tools.analysis.report.write import check_report_outputs
 
 __all__ = [
     "RunReport",
     "baseline_in_words",
-    "best_in_words",
     "build_report",
-    "check_report_outputs",
     "cost_in_words",
     "lowest_users_table",
     "means_in_words",

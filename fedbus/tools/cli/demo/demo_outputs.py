@@ -115,10 +115,10 @@ def written_models(view: RunView, *, with_newest: bool = True) -> dict[Path, int
     return models
 
 
-async def export_round(bus: Bus, started: RunStarted, number: int, out: Path, folder: Path) -> list[Path]:
-    """Export the model of a round as ONNX into a folder below ``out``, and return the written files."""
+async def export_round(bus: Bus, started: RunStarted, number: int, out: Path, folder: Path) -> None:
+    """Export the model of a round as ONNX into a folder below ``out``."""
     async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
-        return await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
+        await asyncio.to_thread(write_model, model, out / folder, (ExportFormat.ONNX,))
 
 
 def keep_for_export(sources: RunSources, data_folder: Path) -> None:

@@ -19,7 +19,7 @@ from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
 from fedbus.agents.labeller.cache import open_cache
 from fedbus.agents.labeller.classifiers import open_classifier
-from fedbus.agents.labeller.convnext import ConvNext, float32_graph
+from fedbus.agents.labeller.convnext import ConvNext, float32_model
 from fedbus.agents.labeller.image_classifier import ImageClassifier
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import load_dataset
@@ -72,7 +72,7 @@ def test_the_graph_computes_what_transformers_computes_and_int8_stays_near_it(of
     pixels = (np.asarray(photo) / 255 - [0.485, 0.456, 0.406]) / [0.229, 0.224, 0.225]
     with torch.inference_mode():
         expected = reference(torch.tensor(pixels).float().permute(2, 0, 1)[None]).logits.numpy()
-    np.testing.assert_allclose(ConvNext(float32_graph()).logits([photo]), expected, atol=1e-3)
+    np.testing.assert_allclose(ConvNext(float32_model().SerializeToString()).logits([photo]), expected, atol=1e-3)
     assert np.std(ConvNext().logits([photo]) - expected) < 0.15 * np.std(expected)
 
 

@@ -23,12 +23,12 @@ from fedbus.data.dataset import DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.image_format import ImageFormat
 from fedbus.tools.analysis.replay import Difference, replay_run
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from tests.conftest import BuiltOnce
 from tests.support import small_encoders, small_vit
+from tests.support.resolving import resolve_settings
 
 needs_runtime = pytest.mark.skipif(not runtimes.machine_runtime(), reason="needs OpenVINO, VNNI and bfloat16")
 ENCODER = "fedbus.artifacts.engines.openvino_encoder"

@@ -33,9 +33,9 @@ from fedbus.tools.analysis.audit_picture import audit_picture
 from fedbus.tools.analysis.privacy_audit import AuditRefusedError, UpdateUnknownError, audit_user
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.cli.main import app
-from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.run_control.run_lookup import find_run
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from tests.support.resolving import resolve_choices
 from tests.support.small_data import few_held_out
 
 USER = "user-004"

@@ -10,12 +10,12 @@ import pytest
 from typer.testing import CliRunner
 
 import fedbus
+from fedbus import UserTask
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.analysis.users import measure_users
 from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.from_run import successor_of
-from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.tools.views.run import RunView

@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 from typer.testing import CliRunner
 
+from fedbus import UserTask
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording
@@ -20,7 +21,6 @@ from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.analysis.verify import verify_recording
 from fedbus.tools.cli.main import app
 from fedbus.tools.run_control.run_models import find_models
-from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from tests.support.builders import config

@@ -8,7 +8,7 @@ from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.summary import summarise
 from fedbus.statistics.studies.expressions import Frame, values_of
 from fedbus.statistics.studies.plan_checks import PlanError
-from fedbus.tools.plans.reading import read_plan
+from fedbus.tools.plans.reading import checked_plan
 
 
 def patients(seed, rows=150):
@@ -47,7 +47,7 @@ class Analyst:
         path = self.folder / "plan.toml"
         path.write_bytes(text if isinstance(text, bytes) else text.encode())
         self.notes = []
-        return read_plan(path, self.summaries, ["oslo", "lyon"], is_masked=is_masked, note=self.notes.append)
+        return checked_plan(path, self.summaries, ["oslo", "lyon"], is_masked=is_masked, note=self.notes.append).plan
 
     def mistakes(self, text, **options):
         with pytest.raises(PlanError) as caught:

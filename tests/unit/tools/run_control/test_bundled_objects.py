@@ -10,9 +10,9 @@ from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.tools.run_control.bundled_objects import bundled_objects
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources
+from tests.support.resolving import resolve_settings
 
 
 def test_the_sample_data_and_the_default_model_are_found_by_their_digests() -> None:

@@ -26,12 +26,12 @@ from fedbus.tools.cli.main import app
 from fedbus.tools.dashboard.settings_form import read_form
 from fedbus.tools.run_control.edge_setup import make_edge
 from fedbus.tools.run_control.from_run import successor_of
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources, objects_of
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.request import RunRequest
+from tests.support.resolving import resolve_settings
 
 UNUSED = "The run uses 6 of the 30 training examples of mine"
 

@@ -12,8 +12,8 @@ import pytest
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.tools.dashboard.settings_form import as_command, fields, read_form
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_sources import RunSources
+from tests.support.resolving import resolve_settings
 from tests.support.run_options import config_of_options
 
 OPTIONS: dict[str, Any] = {"users": 1, "examples": 1, "rounds": 1, "seed": 0, "quorum": 1.0}

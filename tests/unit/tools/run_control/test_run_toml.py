@@ -9,8 +9,8 @@ import pytest
 
 from fedbus.data.toml_text import parse_toml
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.run_control.run_toml import settings_toml
+from tests.support.resolving import resolve_choices
 
 CODE = {"sites": ["bern", "lyon"], "users": 2, "code_digest": "0" * 64, "training": {"train_on": "all"}}
 

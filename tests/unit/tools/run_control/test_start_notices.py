@@ -36,7 +36,6 @@ from fedbus.tools.dashboard.settings_form import as_command, read_form
 from fedbus.tools.run_control.inheritance import merge_settings
 from fedbus.tools.run_control.parsing import RunFileError
 from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from fedbus.tools.run_control.run_toml import settings_toml
@@ -44,6 +43,7 @@ from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.request import RunRequest
 from tests.support.builders import run_started
+from tests.support.resolving import resolve_settings
 from tests.support.run_options import run_in_file
 
 PARAMETERS = 8_842

@@ -6,8 +6,8 @@ import pytest
 
 from fedbus.agents.core.schemas.real_users import SiteBudget, SiteState
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.tools.run_control.run_file import resolve_choices
 from fedbus.tools.run_control.study_start import adapted_study
+from tests.support.resolving import resolve_choices
 
 
 @pytest.mark.parametrize(("minimum", "advice"), [(None, "leave these sites out"), (10, "start another plan")])

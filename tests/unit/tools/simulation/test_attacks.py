@@ -8,6 +8,7 @@ from typing import get_args
 import numpy as np
 import pytest
 
+from fedbus import UserTask
 from fedbus.agents.core.rounds.attacks.hostile_users import AttackError
 from fedbus.agents.core.schemas.attacks import AttackKind, AttackSpec
 from fedbus.agents.core.schemas.events import ImagesLabelled, TaskAssigned
@@ -19,7 +20,6 @@ from fedbus.tools.analysis.tables import table_of
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import objects_of
 from fedbus.tools.simulation.blocking import run_to_end
-from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.tools.views.run import RunView

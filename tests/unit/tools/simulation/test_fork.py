@@ -20,12 +20,12 @@ from fedbus.tools.run_control.forking import fork_of, put_fork_sources
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.inheritance import merge_settings
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_toml import as_toml
 from fedbus.tools.simulation.blocking import run_to_end
 from fedbus.tools.simulation.copied_sources import copy_sources
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from tests.support.resolving import resolve_settings
 from tests.support.run_options import run_in_file
 from tests.support.small_data import sources
 from tests.support.verified import problems_of

@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 import numpy as np
 import pytest
 
+from fedbus import UserTask
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
     ModelPublished,
@@ -28,7 +29,7 @@ from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.tables import round_rows
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.simulation.custom_training import TrainingFunctionError, UserTask
+from fedbus.tools.simulation.custom_training import TrainingFunctionError
 from fedbus.tools.simulation.devices import FleetSpec, SimulatedFleet
 from fedbus.tools.simulation.learner import EngineLearner
 from fedbus.tools.simulation.round_data import Vector

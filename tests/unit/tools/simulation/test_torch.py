@@ -22,8 +22,8 @@ from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.artifacts.torch_engine.engine import TorchEngine
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.cli.main import app
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from tests.support.resolving import resolve_settings
 from tests.support.small_data import sources
 from tests.unit.tools.simulation.test_simulate import events_of
 

@@ -20,7 +20,7 @@ from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, TableSchema
 from fedbus.data.tables.single_cells import read_column
 from fedbus.data.tables.table import Table
-from fedbus.tools.plans.reading import read_plan
+from fedbus.tools.plans.reading import checked_plan
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.opening import first_summary
 from tests.support.planned_site import SITES, PlannedSite
@@ -34,7 +34,7 @@ NUMBER = 'type = "number"'
 def plan_without_summaries(folder, declared, further=""):
     path = folder / "plan.toml"
     path.write_text(f"[variables]\nx = {{ {declared} }}\n{further}\n[baseline]\ncolumns = ['is.na(x)']", "utf-8")
-    return read_plan(path, {}, SITES, is_masked=False, note=lambda sentence: None)
+    return checked_plan(path, {}, SITES, is_masked=False, note=lambda sentence: None).plan
 
 
 def site_with(folder, cells, declared, header=("x", "y"), **decision):

@@ -9,10 +9,10 @@ import pytest
 import fedbus
 from fedbus.agents.core.schemas import fields
 from fedbus.tools.dashboard import settings_form
-from fedbus.tools.run_control.run_file import resolve_settings
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.server_data import with_criterion
+from tests.support.resolving import resolve_settings
 
 
 @pytest.mark.parametrize(

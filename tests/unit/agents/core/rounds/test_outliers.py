@@ -14,6 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import fedbus
+from fedbus import UserTask
 from fedbus.agents.core.learning.class_sums import ImpossibleSumsError
 from fedbus.agents.core.learning.limits import OUTLIER_NORM, outliers_among
 from fedbus.agents.core.rounds.defences import default_outlier_factor
@@ -37,7 +38,6 @@ from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.report import build_report, results_in_words
 from fedbus.tools.analysis.report.rounds_text import model_rows
-from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.views.run import RunView
 from tests.support.builders import BASE, RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.support.small_data import few_held_out

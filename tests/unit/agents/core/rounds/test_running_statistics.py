@@ -14,6 +14,7 @@ import torch
 from torch import nn
 
 import fedbus
+from fedbus import UserTask
 from fedbus.agents.core.learning.selection import shuffled_batches
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.rounds.running_statistics import batch_norms_of
@@ -27,7 +28,6 @@ from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.run_control.start_notices import start_notices
-from fedbus.tools.simulation.custom_training import UserTask
 from tests.support.run_options import run_in_python
 
 CHANNELS = (8, 16, 32)

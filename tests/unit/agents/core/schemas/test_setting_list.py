@@ -26,8 +26,8 @@ from fedbus.tools.cli.shared.options import given_settings, with_settings
 from fedbus.tools.cli.shared.run_options import prepare_in_terminal, request_of
 from fedbus.tools.dashboard.settings_form import as_command, as_file, fields, read_form
 from fedbus.tools.run_control.parsing import RunFileError, config_names
-from fedbus.tools.run_control.run_file import resolve_settings
 from tests.support.builders import run_started
+from tests.support.resolving import resolve_settings
 
 ROOT = Path(__file__).parents[5]
 SETTINGS = [each for each in all_settings().values() if each.option or not each.is_table]

@@ -9,6 +9,7 @@ import pytest
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine
+from fedbus.agents.core.learning.scores import losses
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.engines import choose, engines
@@ -85,9 +86,9 @@ def test_predictions_do_not_depend_on_the_batch(engine: Engine) -> None:
 def test_the_loss_is_that_of_the_task_type_with_label_smoothing(engine: Engine) -> None:
     engine.begin(BASE, RATE)
     outputs = engine.predict(features(engine))
-    every = np.stack([KIND.losses(outputs, np.full(4, label)) for label in range(outputs.shape[1])])
+    every = np.stack([losses(outputs, np.full(4, label)) for label in range(outputs.shape[1])])
     smoothing = MANIFEST.label_smoothing
-    expected = (1 - smoothing) * KIND.losses(outputs, LABELS).mean() + smoothing * every.mean()
+    expected = (1 - smoothing) * losses(outputs, LABELS).mean() + smoothing * every.mean()
     assert engine.train_step(features(engine), LABELS) == pytest.approx(expected, rel=1e-5)
 
 

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from fedbus import UserTask
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.analysis.users import measure_users, results_from_events
 from fedbus.tools.cli.main import app
-from fedbus.tools.simulation.custom_training import UserTask
 from fedbus.tools.simulation.round_data import Vector
 from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.tools.views.user_results import NoUserResultsError

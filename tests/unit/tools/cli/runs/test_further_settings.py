@@ -9,7 +9,7 @@ import pytest
 
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.tools.cli.runs.run_show import further_settings
-from fedbus.tools.run_control.run_file import resolve_settings
+from tests.support.resolving import resolve_settings
 
 
 @pytest.mark.parametrize(

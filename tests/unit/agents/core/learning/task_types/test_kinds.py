@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.interfaces import Copies
+from fedbus.agents.core.learning.scores import losses
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError, check_task_type, open_task_type, task_types
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig, TrainingSpec
@@ -136,7 +137,7 @@ def test_images_may_be_trained_on_in_plain_batches() -> None:
 def test_the_loss_of_the_scores_is_the_mean_of_the_losses() -> None:
     outputs = np.random.default_rng(1).normal(size=(5, 3)).astype(np.float32)
     labels = np.array([0, 1, 2, 0, 1])
-    assert KIND.scores(outputs, labels).loss == KIND.losses(outputs, labels).mean()
+    assert KIND.scores(outputs, labels).loss == losses(outputs, labels).mean()
 
 
 def test_vectors_are_not_changed_for_the_model() -> None:
@@ -161,7 +162,6 @@ def test_a_text_model_is_trained_at_every_position_and_scored_at_the_last() -> N
     for given in (outputs, last):
         assert kind.predictions(given).tolist() == outputs[:, 2].argmax(axis=1).tolist()
         assert kind.scores(given, labels) == KIND.scores(outputs[:, 2], labels)
-        np.testing.assert_array_equal(kind.losses(given, labels), KIND.losses(outputs[:, 2], labels))
 
 
 def test_texts_to_classify_end_with_the_models_own_padding() -> None:

@@ -46,7 +46,7 @@ def test_the_scores_of_a_regression_target_are_those_of_the_estimates_in_its_uni
     # An estimate outside the levels has the outermost one as its class, but its whole error counts.
     assert KIND.predictions(outputs).tolist() == [0, 11, 20, 30] == outputs.argmax(axis=1).tolist()
     for given in (outputs, KIND.output_slice(outputs)):
-        np.testing.assert_allclose(KIND.losses(given, labels), (errors / 50) ** 2, rtol=1e-4, atol=1e-9)
+        assert KIND.scores(given, labels).loss == pytest.approx(((errors / 50) ** 2).mean(), rel=1e-4)
         score = KIND.scores(given, labels).score
         assert score.accuracy == pytest.approx(1 - (errors**2).sum() / ((true - true.mean()) ** 2).sum(), rel=1e-4)
         assert score.mean_absolute_error == pytest.approx(np.abs(errors).mean(), rel=1e-4)
