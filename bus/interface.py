@@ -19,6 +19,7 @@ from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.schemas.buckets import SHARED
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 DEFAULT_TYPE = "application/octet-stream"
@@ -171,6 +172,20 @@ async def stored_events(bus: EventBus, subjects: str | Sequence[str], *, after: 
         async for item in items:
             if isinstance(item, Stored):
                 yield item
+
+
+async def find_data[P: Payload](history: History, kind: type[P], **tokens: str | int) -> P | None:
+    """Return the data of the event whose subject has these tokens, such as ``run="heart", round=2``, or ``None``."""
+    return _data_of(await history.find(filter_of(kind, **tokens)), kind)
+
+
+async def newest_data[P: Payload](history: History, kind: type[P], **tokens: str | int) -> P | None:
+    """Do as ``find_data`` does, but for the newest of all events with these tokens."""
+    return _data_of(await history.newest(filter_of(kind, **tokens)), kind)
+
+
+def _data_of[P: Payload](stored: Stored | None, kind: type[P]) -> P | None:
+    return stored.event.data if stored and isinstance(stored.event.data, kind) else None
 
 
 async def get_large(objects: Objects, ref: Ref) -> bytes | memoryview:

@@ -50,8 +50,7 @@ class ProgressListener:
 
     async def _wait_for(self, run: str) -> None:
         async with self._bus.subscribe_live(Progress, run=run) as messages:
-            async for _ in messages:
-                break
+            await anext(messages)
         self._wanted.discard(run)
         self._waiting.pop(run, None)
         self._on_progress(run)

@@ -12,8 +12,8 @@ from fedbus.agents.core.rounds.run_sentences import finished_run_sentence, unkno
 from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.bus.client import Bus
+from fedbus.bus.interface import find_data
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.subjects import events_of_type
 
 log = logging.getLogger(__name__)
 
@@ -69,7 +69,5 @@ class RoundRequests:
 
     async def _explain_unknown(self, run: str) -> str:
         """Return why a run has no more rounds: it finished before this agent started, or does not exist."""
-        ended = await self._bus.find(events_of_type(RunFinished.TYPE, run))
-        if ended and isinstance(ended.event.data, RunFinished):
-            return finished_run_sentence(run, ended.event.data)
-        return unknown_run_sentence(run)
+        ended = await find_data(self._bus, RunFinished, run=run)
+        return finished_run_sentence(run, ended) if ended else unknown_run_sentence(run)

@@ -7,7 +7,6 @@ import contextlib
 import logging
 from collections import OrderedDict
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,13 +29,13 @@ from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
-from fedbus.bus.interface import EventBus, get_large, put_document
+from fedbus.bus.interface import EventBus, find_data, get_large, put_document
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import run_until
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.subjects import event_subject, events_of_type, filter_of
+from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 from fedbus.bus.workers.worker import work
 
@@ -49,8 +48,6 @@ ACK_WAIT_S = 10.0
 """Seconds without a sign of life from an evaluator after which the broker gives its model to another one."""
 ATTEMPTS = 5
 """How often a model is tried, by any evaluator, before its evaluation fails."""
-_PAYLOAD: Any = ModelEvaluated
-"""``ModelEvaluated`` as ``Any``, to build an incomplete event whose subject is then looked up."""
 log = logging.getLogger(__name__)
 
 
@@ -129,7 +126,7 @@ class Evaluator:
 
     async def _pool(self, started: RunStarted, number: int, cause: Stored) -> None:
         """Publish the evaluation of a round if all sites have sent theirs, also for the base model."""
-        if await self._bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number))):
+        if await find_data(self._bus, ModelEvaluated, run=started.run, round=number):
             return
         evaluations = await self._user_evaluations(started, number)
         if not evaluations:
@@ -147,42 +144,33 @@ class Evaluator:
         """Return the evaluations of all sites for a round, or none if one is missing."""
         evaluations = []
         for user in started.config.sites:
-            stored = await self._bus.find(filter_of(UserEvaluated, run=started.run, round=str(number), user=user))
-            if stored is None or not isinstance(stored.event.data, UserEvaluated):
+            evaluation = await find_data(self._bus, UserEvaluated, run=started.run, round=number, user=user)
+            if evaluation is None:
                 return []
-            evaluations.append(stored.event.data)
+            evaluations.append(evaluation)
         return evaluations
 
     async def give_up(self, stored: Stored, reason: str) -> None:
         """Publish ``evaluation.failed`` after the last attempt, so that the run does not wait for this evaluation."""
-        match stored.event.data:
-            case RunStarted() as started:
-                failed = EvaluationFailed(
-                    run=started.run, round=0, model=started.base_model.sha256, reason=reason[:MAX_SHORT_TEXT]
-                )
-            case ModelPublished() as published:
-                failed = EvaluationFailed(
-                    run=published.run,
-                    round=published.round,
-                    model=published.model.sha256,
-                    reason=reason[:MAX_SHORT_TEXT],
-                )
-            case UserEvaluated() as evaluation:
-                failed = EvaluationFailed(
-                    run=evaluation.run, round=evaluation.round, model=evaluation.model, reason=reason[:MAX_SHORT_TEXT]
-                )
+        match data := stored.event.data:
+            case RunStarted():
+                number, model = 0, data.base_model.sha256
+            case ModelPublished():
+                number, model = data.round, data.model.sha256
+            case UserEvaluated():
+                number, model = data.round, data.model
             case _:
                 return
+        failed = EvaluationFailed(run=data.run, round=number, model=model, reason=reason[:MAX_SHORT_TEXT])
         with contextlib.suppress(ConflictingEventError):
             # A conflict means that the failure was published before, with another reason.
             await self._bus.publish(failed, cause=stored.event)
 
     async def _start_of(self, run: str) -> RunStarted:
         if run not in self._started:
-            stored = await self._bus.find(events_of_type("run.started", run))
-            if stored is None or not isinstance(stored.event.data, RunStarted):
+            if (started := await find_data(self._bus, RunStarted, run=run)) is None:
                 raise EvaluationError(f"run {run} published a model but has no start event")
-            _keep(self._started, run, stored.event.data, RUNS_KEPT)
+            _keep(self._started, run, started, RUNS_KEPT)
         return self._started[run]
 
     async def _evaluate(self, started: RunStarted, number: int, model: Ref) -> ModelEvaluated:
@@ -225,9 +213,8 @@ class Evaluator:
         run = started.run
         if run in self._base:
             return self._base[run]
-        stored = await self._bus.find(event_subject(_PAYLOAD.model_construct(run=run, round=0)))
-        evaluated = stored.event.data if stored else None
-        if not isinstance(evaluated, ModelEvaluated) or not evaluated.details:
+        evaluated = await find_data(self._bus, ModelEvaluated, run=run, round=0)
+        if evaluated is None or not evaluated.details:
             return None
         if evaluated.evaluator != self._own_name(started):
             first = f"the evaluator {evaluated.evaluator}" if evaluated.evaluator else "the built-in evaluator"

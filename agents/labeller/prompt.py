@@ -14,11 +14,11 @@ from typing import Any, Literal
 
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image
 
 from fedbus.agents.core.labels.matching import LabelMatcher, Matched
 from fedbus.agents.labeller.json_replies import json_values, labels_in_json
 from fedbus.agents.labeller.prompt_cache import with_breakpoint
+from fedbus.agents.labeller.vision_model import as_picture
 from fedbus.data.class_names import as_given, synonyms_of
 
 MAX_ENUM = 200
@@ -31,8 +31,6 @@ _INSTRUCTIONS = (
 )
 _QUESTION = "Which class does this image show?"
 """Stands before a single image. After ``image_1:`` alone, a small model goes on with ``image_2:``."""
-_MODES = {1: "L", 2: "LA", 3: "RGB", 4: "RGBA"}
-"""Pillow's mode for each number of channels."""
 
 
 class MalformedReply(Exception):
@@ -192,12 +190,8 @@ def data_url(image: NDArray[np.uint8]) -> str:
     Args:
         image: uint8 [height, width, channels]: grey, grey and alpha, RGB or RGBA.
     """
-    channels = image.shape[2]
-    pixels = image[:, :, 0] if channels == 1 else image
     stream = io.BytesIO()
-    Image.frombuffer(
-        _MODES[channels], (image.shape[1], image.shape[0]), np.ascontiguousarray(pixels).tobytes(), "raw"
-    ).save(stream, "PNG")
+    as_picture(image).save(stream, "PNG")
     return "data:image/png;base64," + base64.b64encode(stream.getvalue()).decode()
 
 

@@ -162,6 +162,7 @@ class Labeller:
         if await self._has_ended(started.run):
             report_delay(started.run, "")
             return
+        delay = ""
         try:
             async with _labelled_users(self._bus, started.run) as done:
                 if len(done) < started.users and not started.config.population.keeps_examples:
@@ -172,12 +173,10 @@ class Labeller:
                         await work
         except ApiUnavailableError as error:
             # The broker delivers the run again. A labeller that only helps does not try again.
-            report_delay(started.run, "" if helps else _retry_notice(error))
+            delay = "" if helps else _retry_notice(error)
             raise
-        except BaseException:
-            report_delay(started.run, "")
-            raise
-        report_delay(started.run, "")
+        finally:
+            report_delay(started.run, delay)
 
     async def _until_run_ends(self, run: str, work: Coroutine[Any, Any, None]) -> None:
         """Run ``work``, but cancel it if it still waits for the API after the run has ended, which can take hours."""

@@ -15,6 +15,7 @@ from fedbus.agents.core.labels.errors import ApiAddressError, ApiKeyMissingError
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
 from fedbus.agents.labeller.known_models import CONVNEXT_MIN_PROBABILITY, traits_of
 from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.runtime.network import has_valid_host
 from fedbus.bus.process.logs import without_login
 
 OTHER_LABELLER = (
@@ -140,13 +141,7 @@ class LabellerSettings(BaseSettings):
         url = self.openai_base_url
         if url is None:
             return None
-        try:
-            parts = urlsplit(url)
-            # Reading ``port`` raises ValueError if the port is not a number or is out of range.
-            is_complete = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
-        except ValueError:
-            is_complete = False
-        if not is_complete:
+        if not has_valid_host(url) or urlsplit(url).scheme not in ("http", "https"):
             raise ApiAddressError(
                 f"OPENAI_BASE_URL is not a complete URL: {without_login(url)}",
                 hint="write it as in http://127.0.0.1:11434/v1",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from itertools import batched
 
 from pydantic import ValidationError
 
@@ -113,9 +114,7 @@ class WithTrueLabels:
         self._weights = self._lesson.weights(self._lesson.guesses)
 
     async def _ask_all(self, users: Sequence[UserShard]) -> None:
-        at_once = self._provider.users_at_once
-        for start in range(0, len(users), at_once):
-            group = users[start : start + at_once]
+        for group in batched(users, self._provider.users_at_once, strict=False):
             for user, labels in zip(group, await gather_or_cancel(map(self._ask, group)), strict=True):
                 self._asked[user.user] = labels
 

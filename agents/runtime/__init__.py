@@ -9,8 +9,7 @@ decisions of the rules.
 - Monitoring: ``heartbeats``, ``health``, ``storage``, ``metrics``, ``metric_values`` and ``round_gauges``.
 - Finding an instance: ``connection`` and ``gateway_file``.
 - Reaching a gateway: ``address``, ``gateway_connection``, ``connection_failures``, ``proxy_rule`` and ``network``.
-- Models and scores: ``model_cache``, ``engines``, ``feature_store``, ``pooling``, ``fit_examples`` and
-  ``prepared_rows``.
-- The objects of runs: ``location``, ``retention``, ``public_runs`` and ``privacy_audit``.
+- Models and scores: ``model_cache``, ``engines``, ``feature_store`` and ``pooling``.
+- The objects of runs: ``location``, ``retention`` and ``public_runs``.
 - This machine: ``machine`` and ``bundled_files``.
 """

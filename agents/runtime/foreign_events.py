@@ -32,7 +32,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.retention import KEPT_ROUNDS
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
-from fedbus.bus.interface import History
+from fedbus.bus.interface import History, find_data, newest_data
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import filter_of
@@ -89,7 +89,7 @@ class RunRules:
 
     async def _run(self, history: History, name: str) -> _Run | None:
         # Ask each time, because this history can end before the start that another one had.
-        started = await _find(history, events.RunStarted, run=name)
+        started = await find_data(history, events.RunStarted, run=name)
         if started is None:
             return None
         if name not in self._runs:
@@ -270,7 +270,7 @@ class _Check:
     async def _check_end(self, data: events.RunFinished) -> None:
         # After a failed round that the run has survived, its count of rounds names one without a model.
         may_survive = bool(self._config.population.survived_failures)
-        if may_survive and await _find(self._history, events.RoundFailed, run=data.run, round=data.rounds):
+        if may_survive and await find_data(self._history, events.RoundFailed, run=data.run, round=data.rounds):
             return
         model = await self._model_of(data.rounds)
         if data.final_model:
@@ -278,9 +278,9 @@ class _Check:
 
     # Earlier events
 
-    async def _earlier[P: Payload](self, kind: type[P], **tokens: object) -> P:
+    async def _earlier[P: Payload](self, kind: type[P], **tokens: str | int) -> P:
         """Return an event of the run that has to come before the checked one."""
-        found = await _find(self._history, kind, run=self._started.run, **tokens)
+        found = await find_data(self._history, kind, run=self._started.run, **tokens)
         if found is None:
             about = " and ".join(f"{name} {value}" for name, value in tokens.items()) or "the run"
             raise _ImpossibleError(f"no {kind.TYPE} of {about} comes before it")
@@ -327,9 +327,8 @@ class _Check:
                 return True
         if not (self._config.is_endless and isinstance(data, events.RoundPayload)):
             return False
-        stored = await self._history.newest(filter_of(events.RoundPlanned, run=data.run))
-        planned = stored.event.data if stored else None
-        return isinstance(planned, events.RoundPlanned) and planned.round > data.round + KEPT_ROUNDS
+        planned = await newest_data(self._history, events.RoundPlanned, run=data.run)
+        return planned is not None and planned.round > data.round + KEPT_ROUNDS
 
     async def _count_examples(self, shard: Ref) -> int | None:
         """Return the number of examples in a shard, or None if it cannot be read, as when it stays at an edge."""
@@ -341,13 +340,6 @@ class _Check:
             return count_examples(b"".join([chunk async for chunk in chunks]))
         except _UNREADABLE:
             return None
-
-
-async def _find[P: Payload](history: History, kind: type[P], **tokens: object) -> P | None:
-    subject = filter_of(kind, **{name: str(value) for name, value in tokens.items()})
-    stored = await history.find(subject)
-    data = stored.event.data if stored else None
-    return data if isinstance(data, kind) else None
 
 
 def _is_same(given: Ref | None, expected: Ref) -> bool:

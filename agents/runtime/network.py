@@ -48,6 +48,16 @@ def network_addresses(listens_on: str) -> list[str]:
     return [address for address in dict.fromkeys(found) if not is_loopback(address)]
 
 
+def has_valid_host(url: str) -> bool:
+    """Return whether a URL has a host, and either a valid port or none."""
+    try:
+        parts = urlsplit(url)
+        # Reading ``port`` raises ValueError if the port is not a number or is out of range.
+        return bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        return False
+
+
 def is_this_machine(url: str) -> bool:
     """Return True if the URL's host is a loopback address or name, or the one in ``FEDBUS_LOCAL_HOST``."""
     host = urlsplit(url).hostname
@@ -62,10 +72,7 @@ def note_own_gateway(url: str) -> None:
 
 def keeps_secrets(url: str) -> bool:
     """Return whether a token may be sent to this address: it is valid, and uses HTTPS or stays on this machine."""
-    try:
-        parts = urlsplit(url)
-        if not parts.hostname or parts.port == 0:
-            return False
-    except ValueError:
+    if not has_valid_host(url):
         return False
-    return parts.scheme == "https" or (parts.scheme == "http" and is_this_machine(url))
+    scheme = urlsplit(url).scheme
+    return scheme == "https" or (scheme == "http" and is_this_machine(url))

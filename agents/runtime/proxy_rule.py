@@ -10,7 +10,7 @@ import urllib.request
 from importlib.util import find_spec
 from urllib.parse import urlsplit
 
-from fedbus.agents.runtime.network import is_this_machine
+from fedbus.agents.runtime.network import has_valid_host, is_this_machine
 from fedbus.bus.errors import FedbusError
 
 _HTTP_SCHEMES = {"ws": "http", "wss": "https"}
@@ -62,13 +62,9 @@ def bypasses_proxy(url: str) -> bool:
 
 def _check_proxy(proxy: str, socks_module: str) -> None:
     # No message quotes the address, which can contain a password.
-    try:
-        parts = urlsplit(proxy)
-        has_host = bool(parts.hostname) and parts.port != 0
-    except ValueError:
-        has_host = False
-    if not has_host:
+    if not has_valid_host(proxy):
         raise ProxyUnusableError("the proxy's address has no valid host and port", hint=_SET_PROXY)
+    parts = urlsplit(proxy)
     if parts.path.strip("/"):
         raise ProxyUnusableError("the proxy's address names a file, but fedbus reads no PAC files", hint=_SET_PROXY)
     if parts.scheme not in (*_PORTS, *_SOCKS_SCHEMES):

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass
 
 from fedbus.agents.core.schemas.events import OpenRunsCheckpoint, RunFinished, RunStarted
-from fedbus.bus.interface import EventBus, stored_events
+from fedbus.bus.interface import EventBus, newest_data, stored_events
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of_type
@@ -62,8 +62,7 @@ def start_position_of(events: Iterable[Stored], checkpoint: OpenRunsCheckpoint |
 
 async def find_start_position(bus: EventBus) -> StartPosition:
     """Return the start position for the present state of the stream."""
-    newest = await bus.newest(events_of_type(OpenRunsCheckpoint.TYPE))
-    checkpoint = newest.event.data if newest is not None and isinstance(newest.event.data, OpenRunsCheckpoint) else None
+    checkpoint = await newest_data(bus, OpenRunsCheckpoint)
     begin = checkpoint.sequence if checkpoint is not None else 0
     events = [stored async for stored in run_boundaries(bus, after=begin)]
     # An event that the broker has lost may have been the start of a run, so reading must begin before it.

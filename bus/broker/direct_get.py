@@ -13,6 +13,7 @@ import time
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import batched
 
 import nats.errors
 from nats.aio.msg import Msg
@@ -153,8 +154,7 @@ async def read_last(
     newest: dict[str, DirectMessage] = {}
     with contextlib.suppress(TimeoutError, nats.errors.OutboundBufferLimitError):
         async with connection.inboxes.open() as inbox:
-            for start in range(0, len(subjects), MAX_SUBJECTS):
-                batch = list(subjects[start : start + MAX_SUBJECTS])
+            for batch in batched(subjects, MAX_SUBJECTS, strict=False):
                 request = json.dumps({"multi_last": batch}).encode()
                 await connection.nc.publish(f"$JS.API.DIRECT.GET.{stream}", request, inbox.new_request())
                 while (message := await inbox.next(time.monotonic() + stall_s)) is not None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import json
 from collections.abc import Callable, Sequence
+from itertools import batched
 
 from nats.js.errors import APIError
 from pydantic import TypeAdapter, ValidationError
@@ -65,8 +66,8 @@ async def erase_events(connection: BrokerConnection, sequences: Sequence[int], o
 
     An empty note marks the end. Gateways notice the new note, and drop the events that they hold in memory.
     """
-    for start in range(0, len(sequences), EVENTS_PER_NOTE):
-        await _write_note(connection, sequences[start : start + EVENTS_PER_NOTE])
+    for listed in batched(sequences, EVENTS_PER_NOTE, strict=False):
+        await _write_note(connection, listed)
     # Erase the newest first. A later event may be understandable only with an earlier one, and after an interruption
     # the next attempt has to judge the remaining events again.
     for sequence in reversed(sequences):

@@ -6,6 +6,8 @@ comes from an earlier version.
 
 from __future__ import annotations
 
+from typing import TypeGuard
+
 from fedbus.bus.broker.permissions import denied_subjects, writable_subjects
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.errors import BrokerOutdatedError, NoWordsError
@@ -24,37 +26,33 @@ def outdated_error(address: str) -> BrokerOutdatedError:
 
 def should_allow(role: str | None, subject: str) -> bool:
     """Return whether this version's permissions let ``role`` publish on ``subject``."""
-    if role is None or not _is_role(role):
+    if not is_role(role):
         return False
     return _matches_any(writable_subjects(role), subject) and not _matches_any(denied_subjects(role), subject)
 
 
 def is_own_inbox(role: str | None, subject: str) -> bool:
     """Return whether this version's permissions let ``role`` receive replies on ``subject``, which is in lower case."""
-    return role is not None and _is_role(role) and subject.startswith(f"{inbox_prefix(role)}.".lower())
+    return is_role(role) and subject.startswith(f"{inbox_prefix(role)}.".lower())
 
 
 def is_agent(user: str | None) -> bool:
     """Return whether a login is a role other than the operator. Such a login may not create streams."""
-    return user is not None and user != OPERATOR and _is_role(user)
+    return user != OPERATOR and is_role(user)
 
 
-def is_role(user: str | None) -> bool:
+def is_role(user: str | None) -> TypeGuard[str]:
     """Return whether a login is that of a role. Any other login has no limits that fedbus knows of."""
-    return user is not None and _is_role(user)
+    try:
+        return user is not None and user in roles()
+    except NoWordsError:
+        # The permissions are derived from the declared events, and this process has not declared any.
+        return False
 
 
 def readable_buckets(user: str | None) -> list[str]:
     """Return the names of the buckets that a login may read, the shared one first."""
-    return buckets_of(user if user and is_role(user) else OPERATOR)
-
-
-def _is_role(name: str) -> bool:
-    try:
-        return name in roles()
-    except NoWordsError:
-        # The permissions are derived from the declared events, and this process has not declared any.
-        return False
+    return buckets_of(user if is_role(user) else OPERATOR)
 
 
 def _matches_any(filters: list[str], subject: str) -> bool:

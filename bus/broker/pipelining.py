@@ -8,7 +8,6 @@ import itertools
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 import nats.errors
 import nats.js.errors
@@ -163,19 +162,14 @@ class Pipeline:
             return
         response = json.loads(message.data)
         if "error" in response:
-            future.set_exception(_api_error(response["error"]))
+            # nats-py chooses the error's class, but can only raise it.
+            try:
+                nats.js.errors.APIError.from_error(response["error"])
+            except nats.js.errors.APIError as error:
+                future.set_exception(error)
         else:
             future.set_result(PublishAck(response["seq"], response.get("duplicate", False)))
 
 
 def _batch_headers(batch: str, number: int) -> dict[str, str]:
     return {"Nats-Batch-Id": batch, "Nats-Batch-Sequence": str(number)}
-
-
-def _api_error(fields: dict[str, Any]) -> Exception:
-    """Return the error as an instance of the right class. nats-py can only raise it."""
-    try:
-        nats.js.errors.APIError.from_error(fields)
-    except nats.js.errors.APIError as error:
-        return error
-    raise AssertionError("from_error returned")

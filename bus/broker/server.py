@@ -112,7 +112,7 @@ class _BrokerProcess:
     async def start(self) -> None:
         """Start the broker, on the port that it had before, and wait until it accepts clients."""
         config = self._write_config(self.port)
-        self.process = await _start(self._store, config, self._lock, _open_stderr(self._store))
+        self.process = await _start(config, self._lock, _open_stderr(self._store))
         try:
             self.port = await _wait_until_ready(self.process, self._store)
         except BaseException:
@@ -239,7 +239,7 @@ async def embedded_server(
         if passwords:
             token = ""
         elif not token:
-            token = _load_or_create(store / "token", lambda: secrets.token_urlsafe(24))
+            token = _stored_token(store / "token")
         if not passwords:
             # JSON strings are also valid in nats-server's config format.
             blocks = f"authorization {{ token: {json.dumps(token)} }}\n"
@@ -326,10 +326,10 @@ async def check_store_free(store: Path) -> None:
         await _take(lock.fileno(), store)
 
 
-def _load_or_create(path: Path, create: Callable[[], str]) -> str:
+def _stored_token(path: Path) -> str:
     """Return the secret in ``path``, which is created at first use."""
     if not path.exists():
-        write_private(path, create())
+        write_private(path, secrets.token_urlsafe(24))
     return path.read_text().strip()
 
 
@@ -377,7 +377,7 @@ def _open_stderr(store: Path) -> BinaryIO:
     return (store / "nats-server.err").open("wb")
 
 
-async def _start(store: Path, config: Path, lock: int, stderr: BinaryIO) -> asyncio.subprocess.Process:
+async def _start(config: Path, lock: int, stderr: BinaryIO) -> asyncio.subprocess.Process:
     with stderr:
         return await asyncio.create_subprocess_exec(
             find_nats_server(),

@@ -63,9 +63,9 @@ def live_subject(live: Live) -> str:
     return address(type(live)).format_map(vars(live))
 
 
-def filter_of(message: type[BusMessage], **tokens: str) -> str:
+def filter_of(message: type[BusMessage], **tokens: str | int) -> str:
     """Return the filter for all messages of a class, or only for those with these token values."""
-    values = {name: valid_token(token) for name, token in tokens.items()}
+    values = {name: valid_token(str(token)) for name, token in tokens.items()}
     parts = address(message).format_map({name: values.get(name, "*") for name in message.TOKENS}).split(".")
     # Replace the wildcards at the end by one ">", which matches all remaining tokens.
     fixed = len(parts)

@@ -16,6 +16,7 @@ from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from itertools import batched
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import DirectMessage, is_broker_reply, is_broker_reply_at, read_stored
@@ -254,8 +255,7 @@ class _LetterIndex:
                 possible += [DlqSubject(kind, name, sequence) for name in consumers]
         existing = self._subjects or {}
         subjects = [subject for subject in possible if str(subject) in existing]
-        for start in range(0, len(subjects), _MAX_REQUESTS):
-            batch = subjects[start : start + _MAX_REQUESTS]
+        for batch in batched(subjects, _MAX_REQUESTS, strict=False):
             messages = await asyncio.gather(*(connection.last_message(DLQ_STREAM, str(subject)) for subject in batch))
             for subject, message in zip(batch, messages, strict=True):
                 if message is None or is_broker_reply(message):
@@ -281,8 +281,7 @@ class _LetterIndex:
         A client that may not write such a record can use its subject as the reply subject of a request. The broker then
         writes its reply there.
         """
-        for start in range(0, len(self._handled), _MAX_REQUESTS):
-            keys = list(self._handled)[start : start + _MAX_REQUESTS]
+        for keys in batched(self._handled, _MAX_REQUESTS, strict=False):
             forged = await asyncio.gather(
                 *(is_broker_reply_at(connection, DLQ_STREAM, self._handled[key]) for key in keys)
             )

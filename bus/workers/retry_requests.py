@@ -31,6 +31,7 @@ from fedbus.bus.schemas.subjects import (
     NO_CONSUMER,
     DlqSubject,
     dlq_filter,
+    event_subject,
     matches,
     parse_dlq_subject,
 )
@@ -166,9 +167,7 @@ async def retry(connection: BrokerConnection, dead_letter: DeadLetter) -> Retry:
         raise DeadLetterMalformedError(
             f"cannot retry {dead_letter.sequence}: {stored}", hint="correct the program that published it"
         )
-    message = await connection.message_at(EVENT_STREAM, dead_letter.sequence)
-    subject = message.subject if message and message.subject else ""
-    consumers = await _accepting_consumers(connection, dead_letter, subject)
+    consumers = await _accepting_consumers(connection, dead_letter, event_subject(stored.event.data))
     if not consumers:
         consumer = dead_letter.consumer
         why = f"no worker of {consumer} accepts retries" if consumer else "no worker handles events of this type"

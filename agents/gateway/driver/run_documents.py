@@ -15,9 +15,9 @@ from fedbus.agents.core.views.model_choice import CHOICE_EVENTS
 from fedbus.agents.runtime.start_position import run_boundaries
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import stored_events
+from fedbus.bus.interface import find_data, stored_events
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.subjects import events_of_type, valid_token
+from fedbus.bus.schemas.subjects import events_of_type
 
 log = logging.getLogger(__name__)
 
@@ -49,12 +49,9 @@ class RunDocuments:
     async def start_of(self, run: str) -> RunStarted | None:
         """Return the first event of a run from the broker; None if the run is unknown."""
         try:
-            stored = await self._bus.find(events_of_type(RunStarted.TYPE, valid_token(run)))
+            return await find_data(self._bus, RunStarted, run=run)
         except FedbusError:
             return None
-        if stored is None or not isinstance(stored.event.data, RunStarted):
-            return None
-        return stored.event.data
 
     async def _dataset(self, started: RunStarted) -> RunDataset | None:
         try:

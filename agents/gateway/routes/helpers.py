@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 
 from pydantic import ValidationError
 from starlette.requests import Request
@@ -35,27 +35,13 @@ from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
 from fedbus.agents.gateway.routes.run_polling import when_changed
 from fedbus.agents.gateway.transport.access import GRANT, refusal
-from fedbus.agents.gateway.transport.request_body import read_bytes
-from fedbus.bus.client import Bus
+from fedbus.agents.gateway.transport.request_body import Handler, read_bytes
 from fedbus.bus.errors import ConflictingEventError, FedbusError
-from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to
+from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, find_data, reference_to
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, filter_of
-
-Handler = Callable[[Request], Awaitable[Response]]
-
-
-async def _run_of_helper(bus: Bus, run: str, helper: str) -> RunStarted | None:
-    """Return the start of a run, or None if it does not exist or does not name this helper."""
-    stored = await bus.find(filter_of(RunStarted, run=run))
-    if stored is None:
-        return None
-    started = stored.event.data
-    if isinstance(started, RunStarted) and helper in protection_of(started.config).helpers:
-        return started
-    return None
 
 
 def for_helper(handler: Handler) -> Handler:
@@ -124,7 +110,8 @@ class HelperPaths:
         return await self._publish(summed, closing)
 
     async def _open_run(self, run: str, helper: str) -> RunStarted:
-        if (started := await _run_of_helper(self._bus, run, helper)) is None:
+        started = await find_data(self._bus, RunStarted, run=run)
+        if started is None or helper not in protection_of(started.config).helpers:
             raise HelperMessageError(f"there is no run {run} with the helper {helper}")
         if await self._bus.find(filter_of(RunFinished, run=run)) is not None:
             raise HelperMessageError(f"the run {run} is over")
@@ -132,15 +119,14 @@ class HelperPaths:
 
     async def _values(self, started: RunStarted, number: int) -> int:
         """Return the number of values in each update of a round. For a regression, it changes between rounds."""
-        planned = await self._bus.find(filter_of(RoundPlanned, run=started.run, round=str(number)))
-        if planned and isinstance(planned.event.data, RoundPlanned):
-            return planned.event.data.values
+        if planned := await find_data(self._bus, RoundPlanned, run=started.run, round=number):
+            return planned.values
         # Without ``round.planned``, assume one value for each float32 parameter.
         return started.base_model.size // 4
 
     async def _closing(self, reply: SealsChecked | MasksSummed) -> Event:
         """Return the ``round.closed`` of the message's round, which becomes the cause of the message's event."""
-        if (closed := await self._bus.find(filter_of(RoundClosed, run=reply.run, round=str(reply.round)))) is None:
+        if (closed := await self._bus.find(filter_of(RoundClosed, run=reply.run, round=reply.round))) is None:
             raise HelperMessageError(f"round {reply.round} of {reply.run} is not closed")
         return closed.event
 

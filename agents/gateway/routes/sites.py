@@ -37,10 +37,9 @@ from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.gateway.transport.request_body import Handler, InvalidRequestError, read_body, read_bytes
 from fedbus.agents.runtime.pooling import scored_classes
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import JSON_TYPE, reference_to
+from fedbus.bus.interface import JSON_TYPE, newest_data, reference_to
 from fedbus.bus.schemas.buckets import SITE_RESULTS, UPDATES
-from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.subjects import event_subject, filter_of
+from fedbus.bus.schemas.subjects import event_subject
 from fedbus.bus.schemas.values import Ref
 
 MAX_POSTS = 2
@@ -123,7 +122,7 @@ class SitePaths:
         """
         joined = await read_body(request, UserJoined)
         await self._open_run(request, joined)
-        latest = await self._newest(UserJoined, run=joined.run, user=joined.user)
+        latest = await newest_data(self._bus, UserJoined, run=joined.run, user=joined.user)
         if latest is None:
             attempt = 1
         else:
@@ -159,29 +158,24 @@ class SitePaths:
         """Return the model of the event's round. Raises InvalidRequestError if the site may not evaluate it yet."""
         if event.round == 0:
             return started.base_model
-        published = await self._newest(ModelPublished, run=event.run, round=str(event.round))
+        published = await newest_data(self._bus, ModelPublished, run=event.run, round=event.round)
         if published is not None:
-            previous = await self._newest(UserEvaluated, run=event.run, round=str(event.round - 1), user=event.user)
+            previous = await newest_data(
+                self._bus, UserEvaluated, run=event.run, round=event.round - 1, user=event.user
+            )
             if previous is not None:
                 return published.model
         raise InvalidRequestError(f"round {event.round} has no model, or the site has skipped the one before")
-
-    async def _newest[P: Payload](self, kind: type[P], **tokens: str) -> P | None:
-        """Return the newest event of this type whose subject has these parts, such as ``run="heart"``, or None."""
-        stored = await self._bus.newest(filter_of(kind, **tokens))
-        if stored and isinstance(stored.event.data, kind):
-            return stored.event.data
-        return None
 
     async def _open_run(self, request: Request, message: UserJoined | UserEvaluated) -> RunStarted:
         """Return the start of the message's run, if that run is open and includes the site that sent the message."""
         site = request.scope[GRANT].site
         if message.user != site:
             raise InvalidRequestError(f"this token belongs to the site {site}")
-        started = await self._newest(RunStarted, run=message.run)
+        started = await newest_data(self._bus, RunStarted, run=message.run)
         if started is None or site not in started.config.sites:
             raise InvalidRequestError(f"there is no run {message.run} with the site {site}")
-        if await self._newest(RunFinished, run=message.run):
+        if await newest_data(self._bus, RunFinished, run=message.run):
             raise HTTPException(410, f"the run {message.run} is over")
         return started
 
