@@ -105,6 +105,19 @@ async def test_a_simulation_continues_from_a_recorded_one(shell: Shell):
     assert "completed" in said
 
 
+async def test_a_misspelled_column_of_devices_is_named_once(shell: Shell):
+    (shell.folder / "devices.csv").write_text("examples_per_s,uplaod_kbit_s\n50,100\n")
+    warning = "devices.csv: columns without a meaning for devices: uplaod_kbit_s"
+    small = ("--users", "3", "--examples", "5", "--rounds", "1", "--held-out", str(few_held_out()))
+    said = await shell.run("simulate", *small, "--devices", "devices.csv", COLUMNS="200")
+    assert said.count(warning) == 1
+
+    settings = 'users = 3\nimages_per_user = 5\nrounds = 1\nseeds = 2\ndevices = "devices.csv"\n'
+    (shell.folder / "sweep.toml").write_text(f'{settings}[sources]\nheld_out = "{few_held_out()}"\n')
+    said = await shell.run("sweep", "sweep.toml", COLUMNS="200")
+    assert said.count(warning) == 1
+
+
 async def test_a_wrong_option_ends_before_anything_is_trained(shell: Shell):
     assert "unknown devices 'fones'" in await shell.run("simulate", "--devices", "fones", code=1)
     assert "the settings name data and model on a bus" in await _with_objects(shell)

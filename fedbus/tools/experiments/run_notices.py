@@ -1,4 +1,4 @@
-"""Collect the notices about data and privacy that an experiment prints for its runs, without repeating them.
+"""Collect the notices about data, devices and privacy that an experiment prints for its runs, without repeating them.
 
 Runs with the same label differ only in the seed. Only protected runs have notices about privacy.
 """
@@ -6,6 +6,7 @@ Runs with the same label differ only in the seed. Only protected runs have notic
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.rounds.protection_notices import Notice, protection_notices
@@ -13,6 +14,8 @@ from fedbus.data.wording import some_of
 from fedbus.tools.run_control.data_findings import doubtful_findings
 from fedbus.tools.run_control.data_notices import data_notices
 from fedbus.tools.run_control.manifest_cache import manifest_in
+from fedbus.tools.simulation.devices_by_name import open_fleet
+from fedbus.tools.simulation.fleet import FleetError
 
 if TYPE_CHECKING:
     from fedbus.tools.experiments.experiment_run import ExperimentRun
@@ -26,7 +29,18 @@ def notices_of(runs: Sequence[ExperimentRun]) -> list[Notice]:
         if notices := protection_notices(run.config, is_simulated=True):
             of_protection[label] = notices
     of_data = {label: data_notices(run.config, run.sources) for label, run in runs_by_label.items()}
-    return [*_merged(of_data), *_merged(of_protection)]
+    all_devices = dict.fromkeys(run.devices for run in runs if run.devices)
+    of_devices = dict.fromkeys(notice for devices in all_devices for notice in _device_notices(devices))
+    return [*_merged(of_data), *of_devices, *_merged(of_protection)]
+
+
+def _device_notices(devices: str) -> list[Notice]:
+    """Return a warning for each note on the files of these devices."""
+    notes: list[str] = []
+    # Each run reports invalid devices as its own failure.
+    with suppress(FleetError):
+        open_fleet(devices, seed=0, note=notes.append)
+    return [Notice(note, is_warning=True) for note in notes]
 
 
 def findings_of(runs: Sequence[ExperimentRun]) -> list[str]:

@@ -70,6 +70,8 @@ def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: C
     # these from them.
     choices = {"predictions": run.config.held_back > 0, **run.speed.given()}
     options = replace(options, devices=run.devices or None, starts_at=STARTS_AT, watch=watch, **choices)
+    # ``notices_of`` has the notes on the files of devices, once for all runs.
+    options = replace(options, note=lambda line: None)
     try:
         events: Iterable[Stored]
         if run.is_central:

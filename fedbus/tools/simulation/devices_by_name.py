@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from pathlib import Path
 
 from fedbus.agents.core.schemas.name_value import parse_setting
+from fedbus.data.wording import Note, one_line
 from fedbus.tools.simulation.devices import FLEETS, FleetSpec, SimulatedFleet, spec_with
 from fedbus.tools.simulation.fleet import FleetError
 from fedbus.tools.simulation.traces import Trace, TracedFleet
 from fedbus.tools.simulation.traces_files import read_trace
+
+log = logging.getLogger(__name__)
 
 _SPEED_SETTINGS = frozenset({"examples_per_s", "spread", "slow", "slowdown"})
 _NETWORK_SETTINGS = frozenset({"download_bytes_s", "upload_bytes_s", "network_spread"})
@@ -17,17 +21,26 @@ _PERIOD_SETTINGS = frozenset({"available", "available_s", "night"})
 """Settings that have no effect if a file determines speeds, bandwidths or available periods."""
 
 
-def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
+def open_fleet(devices: str, seed: int, note: Note | None = None) -> SimulatedFleet | TracedFleet:
     """Return the devices that a user names.
 
     Args:
         devices: a name from ``FLEETS`` or a file, then settings from ``FleetSpec``, separated by commas: ``phones``,
             ``phones,slow=0.2,dropout=5%`` or ``devices.csv,dropout=0.1``. The setting ``available`` can also be a file.
         seed: all random choices follow from it.
+        note: gets each note on the files, such as their unused columns. Default: it is logged as a warning.
 
     Raises:
         FleetError: a name, setting or file is missing or invalid.
     """
+    fleet = _named_fleet(devices, seed)
+    if isinstance(fleet, TracedFleet):
+        for line in fleet.notes:
+            (note or log.warning)(one_line(line))
+    return fleet
+
+
+def _named_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
     # The name of a file can contain commas, so try the whole text first.
     head, *rest = [devices] if Path(devices).is_file() else devices.split(",")
     has_only_settings = "=" in head and not Path(head).is_file()

@@ -30,6 +30,7 @@ from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
+from fedbus.data.wording import Note
 from fedbus.tools.own_code.simulated import OwnCode
 from fedbus.tools.run_control.run_commands import begin_run
 from fedbus.tools.run_control.run_sources import AnySources, RunSources
@@ -96,6 +97,7 @@ class SimulationOptions:
         cluster: the Dask cluster whose workers train and evaluate, as ``connect`` takes it.
         labels: the labeller's events, if another machine has labelled the run.
         files: where this machine has the files that ``devices`` names.
+        note: gets the notes on these files in place of the log.
     """
 
     workers: int | None = None
@@ -115,6 +117,7 @@ class SimulationOptions:
     cluster: object = None
     labels: Sequence[Payload] = ()
     files: Mapping[str, Path] = field(default_factory=dict)
+    note: Note | None = None
 
 
 @dataclass(frozen=True)
@@ -331,7 +334,7 @@ def _arrivals(config: RunConfig, devices: str | Fleet, options: SimulationOption
     if isinstance(devices, str):
         # The description can name files. On a cluster's worker, those lie at other paths.
         with_local_paths = with_files(devices, lambda name: str(options.files.get(name, name)))
-        fleet: Fleet = open_fleet(with_local_paths, config.seed)
+        fleet: Fleet = open_fleet(with_local_paths, config.seed, options.note)
     else:
         fleet = devices
     if isinstance(fleet, SimulatedFleet) and fleet.spec.dropout and _waits_for_all(config):

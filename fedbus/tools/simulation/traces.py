@@ -67,7 +67,7 @@ class TracedFleet:
         # With one file, a user's speeds and periods belong to the same device. A second file has a draw of its own.
         self._period_draw = f"{seed}/periods" if available else self._draw
         files = [file for file in (trace, available) if file]
-        self.notes = tuple(note for file in files for note in file.notes)
+        self.notes = tuple(f"{file.source}: {note}" for file in files for note in file.notes)
 
     def device(self, user: str) -> Device:
         """Return the user's device."""

@@ -102,7 +102,16 @@ def test_what_a_file_lacks_comes_from_the_distributions(write: Write) -> None:
     assert fleet.device("b") == phones.device("b")
     assert fleet.begins_at("a", 5) == 5
     assert fleet.drops_out("a", 1)
-    assert fleet.notes == ("columns without a meaning for devices: brand",)
+
+
+def test_a_misspelled_column_of_either_file_is_logged(write: Write, caplog: pytest.LogCaptureFixture) -> None:
+    speeds = write("speeds.csv", "user,examples_per_s,uplaod_kbit_s\na,5,100\n")
+    periods = write("periods.csv", "user,from_s,to_s,repaet_s\na,0,10,20\n")
+    open_fleet(f"{speeds},available={periods}", 0)
+    assert caplog.messages == [
+        f"{speeds}: columns without a meaning for devices: uplaod_kbit_s",
+        f"{periods}: columns without a meaning for devices: repaet_s",
+    ]
 
 
 @pytest.mark.parametrize(
