@@ -156,9 +156,9 @@ def write_model_files(
     if model.why_untrained:
         raise ModelExportError(f"{model.run} has no trained model", hint=model.why_untrained)
     if isinstance(model.manifest, CodeManifest):
-        return _write_code_model(model, model.manifest, out, forms, introduction(model))
+        return _write_code_model(model, model.manifest, out, forms)
     if isinstance(model.manifest, FitManifest):
-        return _write_fit(model, model.manifest, out, forms, introduction(model))
+        return _write_fit(model, model.manifest, out, forms)
     return _write_graph_model(model, model.manifest, out, forms, bases, measure)
 
 
@@ -250,16 +250,16 @@ def _origin(model: RunModel) -> dict[str, str]:
 
 
 def _write_code_model(
-    model: RunModel, manifest: CodeManifest, out: Path, forms: Collection[ExportFormat], about: str
+    model: RunModel, manifest: CodeManifest, out: Path, forms: Collection[ExportFormat]
 ) -> list[Path]:
-    """Write the tensors of a model that own code defines, and a README.md that begins with ``about``."""
+    """Write the tensors of a model that own code defines, and a README.md."""
     if others := sorted(set(forms) - set(CODE_FORMS)):
         raise ModelExportError(
             f"only the sites' own code knows this model, so it has no format {others[0]}",
             hint="use --format safetensors or raw",
         )
     paths = [write_tensors(out, manifest, model.trained)] if ExportFormat.SAFETENSORS in forms else []
-    sections = [f"# {markdown_text(manifest.name)}", about]
+    sections = [f"# {markdown_text(manifest.name)}", introduction(model)]
     if paths:
         sections.append(USAGE)
     if model.table:
@@ -268,10 +268,8 @@ def _write_code_model(
     return [*paths, *_write_raw_and_schema(model, out, forms), out / CARD]
 
 
-def _write_fit(
-    model: RunModel, manifest: FitManifest, out: Path, forms: Collection[ExportFormat], about: str
-) -> list[Path]:
-    """Write a statistical model as a graph and as a table of coefficients, with a README.md that has ``about``."""
+def _write_fit(model: RunModel, manifest: FitManifest, out: Path, forms: Collection[ExportFormat]) -> list[Path]:
+    """Write a statistical model as a graph and as a table of coefficients, with a README.md."""
     # Imported here, because onnx loads slowly.
     from fedbus.tools.analysis.fit_export import readme_of, write_graph
 
@@ -288,7 +286,7 @@ def _write_fit(
         coefficients.append(out / name)
     filled_by = model.table if model.has_prepared_rows else None
     write_graph(read_model(model.content), manifest, out / INFERENCE, _origin(model), filled_by)
-    write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())
+    write_atomically(out / CARD, readme_of(model.fitted, model.table, introduction(model), INFERENCE).encode())
     return [out / INFERENCE, *coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]
 
 

@@ -289,8 +289,7 @@ class _Reader:
         """Return the sums that a protected run with one helper would reveal."""
         clip_norm = min(max(self.started.config.clip_norm or DEFAULT_CLIP_NORM, MIN_CLIP_NORM), MAX_CLIP_NORM)
         if (skipped := self._skipped_sums()) is not None:
-            total_placeholder, noisy_placeholder = skipped
-            return _Sums(total_placeholder, noisy_placeholder, protection="off", notes=[])
+            return _Sums(*skipped, protection="off", notes=[])
         # The sum is in fixed point, with ``FRACTION_BITS`` binary places.
         total = np.zeros(self.manifest.trainable_count, np.int64)
 

@@ -77,8 +77,7 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored], *, can_contin
     if started.config.has_graph:
         manifest = await read_document(bus, started.artifacts, ArtifactManifest)
         refs += [file.ref for file in manifest.files.values()] if can_continue else _exported_files(manifest)
-    if result := result_in(events):
-        refs.append(result)
+    refs.append(result_in(events))
     refs += [models.models[number] for number in sorted(rounds)]
     # Add each round's training settings, each evaluation's results by class, and the sums behind each site's scores.
     refs += [data.spec for data in payloads if isinstance(data, RoundPlanned)]

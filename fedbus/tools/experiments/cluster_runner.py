@@ -25,7 +25,7 @@ from fedbus.bus.recording.lines import RECORDINGS
 from fedbus.bus.schemas.payload import Payload
 from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.recordings import run_name
-from fedbus.tools.experiments.runner import STOP_CHECK_S, Ended, Step, problem_of, record
+from fedbus.tools.experiments.runner import STOP_CHECK_S, Ended, Step, record
 from fedbus.tools.experiments.user_scores import USER_SCORES, users_file
 from fedbus.tools.simulation.arrivals import InOrder
 from fedbus.tools.simulation.blocking import run_to_end
@@ -73,7 +73,7 @@ class ClusterRunner:
         try:
             options = SimulationOptions(workers=1, labels=_labels_of(run), files=files)
         except FedbusError as error:
-            report(Ended(problem_of(error)))
+            report(Ended(error.with_hint))
             return
         strategy = type(create_strategy(run.config.strategy, run.config.strategy_settings))
         # If a function has defined the class, pydantic keeps that function's variables, which would be pickled too.
@@ -131,7 +131,7 @@ def _write(ended: _Job, recording: Path) -> str:
         # A failure of the cluster ends the whole experiment, while any other one concerns only this run.
         raise
     except FedbusError as error:
-        return problem_of(error)
+        return error.with_hint
     # As in ``record``, an earlier recording of this run is of no use.
     recording.unlink(missing_ok=True)
     try:
@@ -140,5 +140,5 @@ def _write(ended: _Job, recording: Path) -> str:
             if path.name in files:
                 output.write(path, files[path.name])
     except FedbusError as error:
-        return problem_of(error)
+        return error.with_hint
     return ""

@@ -14,7 +14,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
+from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.schemas.setting_tables import Settings
@@ -22,7 +22,7 @@ from fedbus.data.wording import number_of
 from fedbus.tools.analysis.text_tables import NONE
 from fedbus.tools.experiments.captions import notes_on, stall_notes
 from fedbus.tools.experiments.experiment_run import ExperimentRun
-from fedbus.tools.experiments.measures import BEST, FINAL, POINTS, USERS, RunMeasure, Unit
+from fedbus.tools.experiments.measures import BEST, FINAL, LOSS, POINTS, USERS, RunMeasure, Unit
 from fedbus.tools.experiments.paired import PairedDifference, paired_difference
 from fedbus.tools.experiments.paired_text import column_texts, interval_text, verdict_text
 from fedbus.tools.experiments.plotted import Method
@@ -131,7 +131,7 @@ class MethodComparison:
     def why_no_pairs(self) -> str:
         """The reason why ``pairs`` is empty. It is found by trying whether more basic measures have pairs."""
         if not replace(self, measure=FINAL).pairs:
-            if replace(self, measure=RunMeasure(criterion=Criterion("loss"))).pairs:
+            if replace(self, measure=LOSS).pairs:
                 # The runs have a loss but no accuracy, because the user's own training code has scored them.
                 return "the own code reports no accuracy: compare the runs with --metric loss"
             return "no seed has finished with both methods, so there is nothing to compare"

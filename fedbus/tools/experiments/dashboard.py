@@ -27,7 +27,8 @@ from fedbus.agents.runtime.web import Listener, listening, serving
 from fedbus.tools.analysis.report.write import VIEWER
 from fedbus.tools.experiments.sides import RUNS
 from fedbus.tools.experiments.state_file import STATE
-from fedbus.tools.experiments.subprocesses import end_child, start_child
+from fedbus.tools.experiments.subprocesses import start_child
+from fedbus.tools.simulation.processes import end_child
 from fedbus.tools.system.chromium import PageMissingError
 
 HOST = "127.0.0.1"

@@ -187,9 +187,8 @@ def with_digest(run: ExperimentRun) -> ExperimentRun:
         "strategy": source_digests(type(strategy)),
         # The defaults are part of the result, and the configuration lacks those that an event cannot hold.
         "strategy_settings": strategy.model_dump(),
+        "results": RESULTS,
     }
-    if RESULTS:
-        parts["results"] = RESULTS
     if labels := _labels_of(config):
         parts["labels"] = labels
     if sources.true_labels:

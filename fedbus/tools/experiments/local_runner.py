@@ -19,7 +19,8 @@ from pathlib import Path
 from fedbus.bus.process.free_memory import available_memory
 from fedbus.tools.experiments.experiment_run import ExperimentRun
 from fedbus.tools.experiments.runner import STOP_CHECK_S, Ended, Step, record
-from fedbus.tools.experiments.subprocesses import END_S, end_child, start_child
+from fedbus.tools.experiments.subprocesses import start_child
+from fedbus.tools.simulation.processes import END_S, end_child
 from fedbus.tools.simulation.simulate import SimulationOptions
 from fedbus.tools.simulation.worker_pool import use_one_thread
 

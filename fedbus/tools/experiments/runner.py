@@ -93,14 +93,9 @@ def record(run: ExperimentRun, path: Path, options: SimulationOptions, report: C
         # A sweep would store the same training graphs with each of its runs.
         run_to_end(record_run(simulated.bus, name, path, include="summary", can_continue=False))
     except FedbusError as error:
-        return problem_of(error)
+        return error.with_hint
     except Exception as error:
         if failure := failed_write(error):
             raise failure from None
         return traceback.format_exc()
     return ""
-
-
-def problem_of(error: FedbusError) -> str:
-    """Return the text for a run that has failed with this error."""
-    return error.with_hint

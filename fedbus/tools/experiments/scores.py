@@ -69,19 +69,15 @@ def read_scores(path: Path) -> RunScores:
     reader.read(path)
     event_types = {type(stored.event.data) for stored in reader.events}
     if not {RunStarted, ModelEvaluated, RunFinished} <= event_types:
-        hint = _hint_without_scores(first_start(reader.events))
-        raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint=hint)
+        started = first_start(reader.events)
+        wording = wording_of(started) if started else DEFAULT_WORDING
+        raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint=wording.no_scores)
     scores = replace(scores_of(reader.events, reader.details), recording=path)
     # Accuracies on held-back examples replace the estimated ones.
     if measured := read_users(path):
         by_user = tuple(sorted(measured)) if len(measured) <= MAX_USERS else ()
         return replace(scores, users=statistics.fmean(measured), by_user=by_user)
     return scores
-
-
-def _hint_without_scores(started: RunStarted | None) -> str:
-    wording = wording_of(started) if started else DEFAULT_WORDING
-    return wording.no_scores
 
 
 class _RecordingReader:

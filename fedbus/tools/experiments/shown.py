@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.tools.experiments.experiment_run import ExperimentRun
-from fedbus.tools.experiments.measures import FINAL, USERS, RunMeasure
+from fedbus.tools.experiments.measures import FINAL, LOSS, USERS, RunMeasure
 from fedbus.tools.experiments.run_scores import RunScores
 from fedbus.tools.experiments.scores import MAX_CLASSES
 from fedbus.tools.run_control.parsing import RunFileError
@@ -120,7 +120,7 @@ def further_measures(runs: Collection[RunScores]) -> list[RunMeasure]:
 def deciding_measure(runs: Collection[RunScores]) -> RunMeasure:
     """Return the measure by which to rank these runs: the F1 of a rare class, the accuracy, or else the loss."""
     if runs and not any(FINAL.criterion in run.curves for run in runs):
-        return RunMeasure("final", Criterion("loss"))
+        return LOSS
     rare = for_rare_class(runs)
     if not rare:
         return FINAL

@@ -174,7 +174,8 @@ def _finished_side(text: str | Settings) -> Side | None:
     if path_text and text != CENTRAL and path.is_dir():
         return _finished(path, entry)
     if is_recording_name(path) and path.is_file():
-        return _recorded(path)
+        scores = read_scores(path)
+        return Side(path.name, finished={scores.seed: scores})
     return None
 
 
@@ -235,11 +236,6 @@ def _finished(folder: Path, entry: str) -> Side:
     if not scores:
         raise RunFileError(f"{found.name or folder} has no finished run yet", hint="wait for the sweep")
     return Side(f"{folder.name}: {found.name}" if found.name else folder.name, finished=scores)
-
-
-def _recorded(path: Path) -> Side:
-    scores = read_scores(path)
-    return Side(path.name, finished={scores.seed: scores})
 
 
 def _named(names: Sequence[str], wanted: str, path: Path) -> int:

@@ -15,8 +15,6 @@ from typing import Any
 
 from fedbus.tools.simulation.workers import START_METHOD
 
-END_S = 5.0
-"""Seconds until a process that does not end is killed."""
 PARENT_CHECK_S = 1.0
 """Seconds between checks whether the parent process still runs. After it has ended, the result has no use."""
 
@@ -30,14 +28,6 @@ def start_child(function: Callable[..., None], *arguments: object, daemon: bool 
         warnings.simplefilter("ignore", DeprecationWarning)
         process.start()
     return process
-
-
-def end_child(process: BaseProcess) -> None:
-    """Wait until a process has ended, and kill it after ``END_S`` seconds."""
-    process.join(END_S)
-    if process.is_alive():
-        process.kill()
-        process.join()
 
 
 def _run_child(parent: int, function: Callable[..., None], *arguments: object) -> None:

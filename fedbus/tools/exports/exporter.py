@@ -15,12 +15,12 @@ from typing import Literal, Protocol, get_args
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.runtime.start_position import find_start_position, run_boundaries
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError, ObjectMissingError
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.tools.analysis.report.content import RoundReport
-from fedbus.tools.analysis.report.details import note_details
+from fedbus.tools.analysis.report.details import note_details_if_kept
 from fedbus.tools.analysis.tables import round_rows
 from fedbus.tools.exports.trackers import TrackerUnavailableError
 from fedbus.tools.run_control.run_lookup import end_of, find_run
@@ -122,8 +122,7 @@ async def export_run(bus: EventBus, run: str, exporter: Exporter, *, live: bool 
                 if isinstance(item, Stored):
                     if view.fold(item) and isinstance(item.event.data, ModelEvaluated):
                         # Without the details, the round lacks only its results by class.
-                        with contextlib.suppress(ObjectMissingError):
-                            await note_details(bus, view, item.event.data)
+                        await note_details_if_kept(bus, view, item.event.data)
                     # Export nothing until the marker ``CaughtUp`` has followed the existing events, so that those take
                     # one call. Also skip the many events of tasks, which never make a round final.
                     if not has_begun or isinstance(item.event.data, TaskAssigned | UpdateSubmitted):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 import re
 import shlex
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -57,11 +57,9 @@ class LabelList:
         """Return whether fedbus has written this list. One of its two files is enough."""
         return self.store_path.is_file() or bool(ROW_ID.search(read_short_text(self.path, MAX_DESCRIPTION_BYTES)))
 
-    @contextmanager
-    def opened(self) -> Iterator[Store]:
+    def opened(self) -> AbstractContextManager[Store]:
         """Open the SQLite file, or create it. Raise LabelListError if it cannot be used."""
-        with opened_store(self.store_path) as store:
-            yield store
+        return opened_store(self.store_path)
 
     def take_in_edits(self, store: Store, note: Note, further_classes: Sequence[str] = ()) -> bytes:
         """Store the edits of the CSV file as corrections, and return the content that was read.

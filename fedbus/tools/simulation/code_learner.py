@@ -74,16 +74,12 @@ class SimulatedCodeLearner(SimulatedLearner):
 
     def __init__(self, data: RunData, code: OwnCode, config: RunConfig) -> None:
         super().__init__(data)
+        self.engine = f"code {code.source.name}"[:MAX_ENGINE_NAME]
         self._code = code
         self._config = config
         self._metrics = MetricReader(code.source)
         self._graph = None if "evaluate" in code.source.functions else EngineLearner(data)
         """The learner that evaluates with the model's ONNX graph, if the code has no ``evaluate``."""
-
-    @property
-    def engine(self) -> str:
-        """The text by which events say what has trained an update: here, the name of the code's file."""
-        return f"code {self._code.source.name}"[:MAX_ENGINE_NAME]
 
     @cached_property
     def _process(self) -> CodeProcess:
@@ -149,9 +145,7 @@ class SimulatedCodeLearner(SimulatedLearner):
                 continue
             measured = self._evaluate(user, model, end)
             examples = size or measured.examples
-            if not examples:
-                continue
-            if sums := self._metrics.of_evaluation(measured, examples):
+            if examples and (sums := self._metrics.of_evaluation(measured, examples)):
                 pool.add(sums)
         if not self._can_rank(pool):
             raise OwnCodeError(

@@ -81,14 +81,10 @@ class CustomLearner(EngineLearner):
 
     def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool) -> None:
         super().__init__(data)
+        self.engine = f"function {getattr(train, '__name__', 'train')}"[:MAX_ENGINE_NAME]
         self._train = train
         self._keeps_states = keeps_states
         self._shapes = {tensor.name: tensor.shape for tensor in data.manifest.trainable}
-
-    @property
-    def engine(self) -> str:
-        """Name of the function, as events contain it."""
-        return f"function {getattr(self._train, '__name__', 'train')}"[:MAX_ENGINE_NAME]
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""

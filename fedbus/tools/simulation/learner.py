@@ -82,12 +82,14 @@ class SimulatedLearner(ABC):
     """Trains users and evaluates models. Each worker process has its own copy.
 
     Attributes:
+        engine: name of the software that trains, as events contain it.
         arithmetic: measures the time inside the engine.
         child_seconds: the CPU time of a child process that computes for the learner.
         forks: whether the learner still works after a fork. Otherwise, workers must be fresh processes.
         start_s: further seconds that a fresh worker needs before it trains, for instance to import torch in a child.
     """
 
+    engine: str
     forks = True
     start_s = 0.0
 
@@ -102,11 +104,6 @@ class SimulatedLearner(ABC):
         for base in type(self).__mro__:
             opened |= {name for name, member in vars(base).items() if isinstance(member, cached_property)}
         return {name: value for name, value in vars(self).items() if name not in opened}
-
-    @property
-    @abstractmethod
-    def engine(self) -> str:
-        """Name of the software that trains, as events contain it."""
 
     def at_once(self, spec: TaskSpec) -> int:
         """Return the most users that one call of the engine trains. Callers hand out tasks in groups of this size."""
@@ -142,11 +139,7 @@ class EngineLearner(SimulatedLearner):
         self._manifest = data.graph
         self._task_type = open_task_type(data.task_type, self._manifest.model)
         self._choice = choose(offered=self._manifest.engines)
-
-    @property
-    def engine(self) -> str:
-        """Name of the software that trains, as events contain it."""
-        return self._choice.maker.label
+        self.engine = self._choice.maker.label
 
     @cached_property
     def _model(self) -> RememberedFeatures:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from functools import cached_property
+from itertools import batched
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.learning.tasks_together import run_tasks
@@ -43,11 +44,7 @@ class ManyUsersLearner(EngineLearner):
                 f"the artifacts in {data.folder} cannot train users together",
                 hint="build them again, or omit --together",
             )
-
-    @property
-    def engine(self) -> str:
-        """Name of the software that trains, as events contain it."""
-        return "onnxruntime native, users together"
+        self.engine = "onnxruntime native, users together"
 
     def at_once(self, spec: TaskSpec) -> int:
         """Return how many users to train in one call. A large model allows only one."""
@@ -69,12 +66,10 @@ class ManyUsersLearner(EngineLearner):
 
         An error in one call fails the tasks of all its users.
         """
-        size = self.at_once(shared.spec)
         if shared.spec.has_personal_models or shared.spec.sums:
             yield from super().train(tasks, shared)
             return
-        for start in range(0, len(tasks), size):
-            group = tasks[start : start + size]
+        for group in batched(tasks, self.at_once(shared.spec), strict=False):
             try:
                 results = run_tasks(
                     [self._inputs(task, shared) for task in group],

@@ -18,6 +18,7 @@ import threading
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
 from typing import Any
 
 from fedbus.agents.runtime.machine import ONE_THREAD
@@ -30,6 +31,8 @@ sys.path[:] = sys.argv[2:]
 del sys.argv[1:]
 pkgutil.resolve_name(function)(*map(int, descriptors))"""
 """The program of a fresh worker. It takes over its parent's module path before it imports fedbus."""
+END_S = 5.0
+"""Seconds until a process that does not end is killed."""
 
 
 class WorkerFailedError(FedbusError):
@@ -129,6 +132,14 @@ class FreshProcess:
     def kill(self) -> None:
         """Kill the process."""
         self._process.kill()
+
+
+def end_child(process: BaseProcess | FreshProcess) -> None:
+    """Wait until a process has ended, and kill it after ``END_S`` seconds."""
+    process.join(END_S)
+    if process.exitcode is None:
+        process.kill()
+        process.join()
 
 
 def messages_of(connection: Connection) -> Iterator[bytes]:

@@ -43,23 +43,18 @@ class TorchLearner(ManyUsersLearner):
                 hint="build them again, or omit --engine and --device",
             )
         super().__init__(data)
-        self._label = describe(torch.device(device))[:MAX_ENGINE_NAME]
+        self.engine = describe(torch.device(device))[:MAX_ENGINE_NAME]
         self._torch = self.arithmetic.timed_engine(TorchEngine(data.graph, data.paths_of(STEP), torch.device(device)))
-
-    @property
-    def engine(self) -> str:
-        """Name of the software and the device that train, as events contain it."""
-        return self._label
 
     @cached_property
     def _model(self) -> RememberedFeatures:
         """The engine with which the base classes evaluate, and train one user at a time."""
-        return _Remembering(_OneUser(self._torch), self._data, self._label)
+        return _Remembering(_OneUser(self._torch), self._data, self.engine)
 
     @cached_property
     def _many_users_engine(self) -> Any:
         """The engine with which ``ManyUsersLearner.train`` trains a group of users."""
-        return _Remembering(self._torch, self._data, self._label)
+        return _Remembering(self._torch, self._data, self.engine)
 
 
 class _OneUser:

@@ -37,10 +37,12 @@ from fedbus.tools.simulation.learner import SimulatedLearner
 from fedbus.tools.simulation.partial_sums import train_and_sum
 from fedbus.tools.simulation.pickling import copy_of
 from fedbus.tools.simulation.processes import (
+    END_S,
     FreshProcess,
     Mailbox,
     WorkerFailedError,
     allow_more_files,
+    end_child,
     messages_of,
     outcome_of,
 )
@@ -53,8 +55,6 @@ JOB_BYTES = 1 << 24
 """Most bytes of updates in the result of a job, unless one call of the engine trains more users."""
 SUMMED_USERS = 16
 """Users that a job may have with any model, if it returns their sum."""
-END_S = 5.0
-"""Seconds until a worker that does not end is killed."""
 CHECK_S = 1.0
 """Seconds between checks whether the workers still run. A dead worker's pipe stays open if its child holds it."""
 
@@ -190,10 +190,7 @@ class WorkerPool:
         for mailbox in self._mailboxes:
             mailbox.close()
         for worker in self._workers.values():
-            worker.process.join(END_S)
-            if worker.process.exitcode is None:
-                worker.process.kill()
-                worker.process.join()
+            end_child(worker.process)
 
     @property
     def cpu_seconds(self) -> list[CpuSeconds]:

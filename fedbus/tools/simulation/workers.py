@@ -64,8 +64,6 @@ class Elastic:
         self._workers: WorkerPool | None = None
         self._wants_workers = False
         """Whether the last round in this process took so long that workers should train the next one."""
-        self._forks = learner.forks
-        """Whether the learner still works after a fork. ``_can_fork`` also asks whether this system can fork."""
         self._total_s = 0.0
         """The seconds of all training in this process."""
         self._has_scored = False
@@ -98,7 +96,7 @@ class Elastic:
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
         users_per_call = self._jobs.timed(self._learner.at_once)(shared.spec)
-        if self._forks and self._workers and self._workers.new_seconds() < ALONE_S / 2:
+        if self._learner.forks and self._workers and self._workers.new_seconds() < ALONE_S / 2:
             # The workers have had little to do since the last call, so train here again. The round that started them
             # may have been long only because of a pause of the garbage collector.
             self._wants_workers = False
@@ -120,7 +118,7 @@ class Elastic:
         updates = self._learner.train(tasks, shared)
         # Use the CPU time, because other programs can make a short round take long. But the user's function, which is
         # not forked, may wait for a GPU, and only the wall clock shows that.
-        clock = time.process_time if self._forks else time.monotonic
+        clock = time.process_time if self._learner.forks else time.monotonic
         done = 0
         spent_s = 0.0
         while done < len(tasks):
@@ -141,11 +139,11 @@ class Elastic:
         """Return whether workers are worth their start, after so many seconds of training in this round."""
         if self._most <= 1 or round_s <= ALONE_S:
             return False
-        return self._forks or self._total_s > FRESH_AFTER_S + self._learner.start_s
+        return self._learner.forks or self._total_s > FRESH_AFTER_S + self._learner.start_s
 
     @property
     def _can_fork(self) -> bool:
-        return self._forks and START_METHOD == "fork"
+        return self._learner.forks and START_METHOD == "fork"
 
     def _with_fallback(
         self, updates: Iterator[TrainedUpdate], tasks: Sequence[TaskAssigned], shared: RoundInputs

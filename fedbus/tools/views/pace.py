@@ -6,6 +6,7 @@ results for both.
 
 from __future__ import annotations
 
+import math
 from datetime import datetime
 from typing import NamedTuple
 
@@ -92,16 +93,11 @@ def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
 
 def about(seconds: float) -> str:
     """Format an expected duration, rounded up: "about 40 s", "about 9 min" or "about 1 h 20 min"."""
-    rounded_s = max(10, _round_up(seconds, 10))
+    rounded_s = max(10, 10 * math.ceil(seconds / 10))
     if rounded_s < 90:
         return f"about {rounded_s} s"
-    minutes = _round_up(seconds, 60) // 60
+    minutes = math.ceil(seconds / 60)
     if minutes < 60:
         return f"about {minutes} min"
-    hours, rest = divmod(_round_up(minutes, 10), 60)
+    hours, rest = divmod(10 * math.ceil(minutes / 10), 60)
     return f"about {hours} h {rest} min" if rest else f"about {hours} h"
-
-
-def _round_up(value: float, step: int) -> int:
-    """Return the smallest multiple of ``step`` that is at least ``value``."""
-    return step * -int(-value // step)

@@ -407,9 +407,7 @@ class RoundView:
 
     def _move(self, task: TaskView, state: TaskState) -> None:
         """Change the state of a task, and the sums that depend on it."""
-        old_weight = 1 if task.counts else 0
-        new_weight = 1 if state in _COUNTING_STATES else 0
-        change = new_weight - old_weight
+        change = int(state in _COUNTING_STATES) - int(task.counts)
         self.mismatched_examples += change * task.mismatched_examples
         self.trained_examples += change * task.trained_examples
         if task.compared_examples:

@@ -21,6 +21,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import chain
 from typing import Any
 
 import numpy as np
@@ -41,7 +42,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.views.doubts import earlier_result
 from fedbus.tools.views.run import RunView
-from fedbus.tools.views.user_statistics import Floats, MeasuredOn, UserResults
+from fedbus.tools.views.user_statistics import MeasuredOn, UserResults
 
 Labels = tuple[int | None, ...]
 
@@ -156,8 +157,9 @@ def user_results(events: Sequence[Stored], details: EvaluationDetails | None, nu
 
 def _by_class(labelled: LabelledUsers, details: EvaluationDetails, number: int) -> UserResults:
     """Measure on the held-out examples, weighted by the classes of each user's labels."""
-    user_indices, classes = _flat(labelled.labels)
-    base, updated = (_accuracies(scores.per_class) for scores in (details.base, details.updated))
+    user_indices, classes = _flat(labelled)
+    # None, for a class without an accuracy, becomes NaN.
+    base, updated = (np.array(scores.per_class, np.float64) for scores in (details.base, details.updated))
     # An example counts if both models have an accuracy for its class.
     has_accuracy = np.isfinite(base) & np.isfinite(updated)
     is_known_class = classes < len(has_accuracy)
@@ -257,23 +259,10 @@ def results_of(
     )
 
 
-def _flat(labels: Mapping[str, Labels]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+def _flat(users: LabelledUsers) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
     """Return for each labelled example the index of its user, and its class."""
-    counts = np.fromiter(map(len, labels.values()), np.int64, len(labels))
-    classes = np.fromiter(_numbers(labels.values()), np.int64, int(counts.sum()))
-    user_indices = np.repeat(np.arange(len(labels)), counts)
-    return user_indices[classes >= 0], classes[classes >= 0]
-
-
-def _numbers(labels: Iterable[Labels]) -> Iterable[int]:
-    """Yield the labels of all users in a row, with -1 for an example without one."""
-    for labels_of_user in labels:
-        for label in labels_of_user:
-            yield -1 if label is None else label
-
-
-def _accuracies(per_class: Sequence[float | None]) -> Floats:
-    return np.array([np.nan if accuracy is None else accuracy for accuracy in per_class], np.float64)
+    classes = (label for label in chain.from_iterable(users.labels.values()) if label is not None)
+    return np.repeat(np.arange(len(users.labels)), users.examples), np.fromiter(classes, np.int64)
 
 
 def _left_out(labels: Labels, of_task: Labels) -> tuple[int, ...]:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
-
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.bus.errors import ObjectMissingError
@@ -21,29 +19,21 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     """
     await note_fit_result(bus, view)
     for evaluation in view.incomplete_evaluations:
-        with contextlib.suppress(ObjectMissingError):
-            await note_details(bus, view, evaluation)
+        await note_details_if_kept(bus, view, evaluation)
     newest = view.newest_evaluation
     best = view.best
     if newest is None:
         return None
     if view.needs_base_details:
-        with contextlib.suppress(ObjectMissingError):
-            await note_details(bus, view, view.evaluations[0])
+        await note_details_if_kept(bus, view, view.evaluations[0])
     result = earlier_result(view)
     if best is not None and 0 < best.round < newest.round and view.evaluations[best.round] != result:
-        with contextlib.suppress(ObjectMissingError):
-            await note_details(bus, view, view.evaluations[best.round])
+        await note_details_if_kept(bus, view, view.evaluations[best.round])
     if result is not None:
-        with contextlib.suppress(ObjectMissingError):
-            view.result_details = await note_details(bus, view, result)
-    try:
-        return await note_details(bus, view, newest)
-    except ObjectMissingError:
-        # The shared model can go back to a round whose details the run has deleted.
-        if view.has.shared_model:
-            return None
-        raise
+        view.result_details = await note_details_if_kept(bus, view, result)
+    # The shared model can go back to a round whose details the run has deleted.
+    read = note_details_if_kept if view.has.shared_model else note_details
+    return await read(bus, view, newest)
 
 
 async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated) -> EvaluationDetails | None:
@@ -53,6 +43,14 @@ async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated)
     details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
     view.note_details(evaluation.round, details)
     return details
+
+
+async def note_details_if_kept(bus: EventBus, view: RunView, evaluation: ModelEvaluated) -> EvaluationDetails | None:
+    """Do as ``note_details`` does, but return None if the details were deleted or not recorded."""
+    try:
+        return await note_details(bus, view, evaluation)
+    except ObjectMissingError:
+        return None
 
 
 async def note_fit_result(bus: EventBus, view: RunView) -> None:

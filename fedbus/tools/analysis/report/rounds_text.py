@@ -51,10 +51,7 @@ def summary_table(report: RunReport) -> Table:
         table.add_row(name.removeprefix("round "), *cells)
     # Without a batch size, a training step consists of one example and its augmented copies.
     has_copies = report.batch_size is None and bool(report.augmentations) and report.has_user_figures
-    notes = [total]
-    if has_copies:
-        notes.append("trained includes augmented copies")
-    table.caption = "; ".join(notes)
+    table.caption = f"{total}; trained includes augmented copies" if has_copies else total
     return table
 
 
