@@ -105,6 +105,14 @@ def set_by_signals(stop: asyncio.Event, *, gone_s: float | None = None) -> Itera
         yield
 
 
+async def until_signal(work: Coroutine[Any, Any, None]) -> bool:
+    """Do the work, and return whether a signal has stopped it. The process then exits within ``EXIT_TIMEOUT_S``."""
+    stop = asyncio.Event()
+    with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
+        await run_until(stop, work)
+    return stop.is_set()
+
+
 def _exit() -> None:
     log.info("shutdown timed out; exiting with tasks still running")
     os._exit(0)

@@ -51,6 +51,13 @@ async def revoke_token(bus: Bus, name: str) -> TokenRecord:
     return record
 
 
+async def revoke_tokens(bus: Bus, site: str, records: list[TokenRecord]) -> None:
+    """Revoke the site's tokens among ``records``. Callers read these once, because each record takes a request."""
+    for record in records:
+        if record.site == site and record.revoked is None:
+            await revoke_token(bus, record.id)
+
+
 async def record_withdrawal(bus: Bus, site: str) -> None:
     """Record that the local user withdraws a site."""
     first_token = next((record.id for record in await bus.tokens.all() if record.site == site), "")

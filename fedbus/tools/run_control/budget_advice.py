@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable
-from fedbus.agents.core.schemas.events import RunFinished, RunStarted, UserJoined
+from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.fits import MIN_ROW_EPSILON
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.interface import EventBus
 from fedbus.statistics.fits.noisy_schedule import SHARES
-from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.run_control.run_lookup import events_so_far, open_runs
 
 
 def suggested_epsilon(states: Sequence[SiteState], *, studies: int = 1, freed: float = 0.0) -> float | None:
@@ -45,10 +45,8 @@ def unspent_cost(config: RunConfig, rounds: int) -> float:
 
 async def reserving_runs(bus: EventBus, sites: Collection[str]) -> list[str]:
     """Return the open runs with noise in which any of these sites takes part, oldest first."""
-    events = [stored.event.data for stored in await events_so_far(bus, "*", RunStarted, RunFinished)]
-    ended = {data.run for data in events if isinstance(data, RunFinished)}
-    noisy = [data.run for data in events if isinstance(data, RunStarted) and data.config.row_epsilon]
-    return [run for run in noisy if run not in ended and await _has_any_of(bus, run, sites)]
+    noisy = [run for run, started in (await open_runs(bus)).items() if started.config.row_epsilon]
+    return [run for run in noisy if await _has_any_of(bus, run, sites)]
 
 
 async def _has_any_of(bus: EventBus, run: str, sites: Collection[str]) -> bool:

@@ -25,13 +25,12 @@ from fedbus.statistics.studies.plan import Accepted, DeclaredColumn
 from fedbus.tools.plans.comparison import SiteComparison, refusal_for
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_sources import RunObjects, SiteSources
+from fedbus.tools.run_control.run_sources import RunObjects, SiteSources, stored_dataset
+from fedbus.tools.run_control.site_lookup import sent_summaries
 from fedbus.tools.run_control.start_warnings import (
     as_findings,
     notices_of,
     on_earlier_summaries,
-    sent_summaries,
-    stored_dataset,
     usable_summaries,
     with_findings,
     with_stored_findings,

@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig, default_decay
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.run_kinds import has_class_sums
 from fedbus.agents.core.schemas.setting_tables import Settings
-from fedbus.bus.interface import EventBus, Objects
+from fedbus.bus.interface import EventBus, Objects, find_data
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
@@ -36,7 +36,6 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.tools.run_control.from_run import Successor, check_on_server, successor_with, with_sites_of
 from fedbus.tools.run_control.parsing import RunFileError, parse_draft
 from fedbus.tools.run_control.resolving import PreparedRun, with_decay
-from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.run_control.run_models import RoundChoice
 from fedbus.tools.run_control.run_sources import RunObjects
 from fedbus.tools.run_control.stored_sources import put_with_states
@@ -188,11 +187,8 @@ async def _server_state(bus: EventBus, started: RunStarted, number: int) -> Ref 
     """Return the vectors that the strategy kept after a round, such as momenta."""
     if number == 0:
         return started.forked_from.server_state if started.forked_from else None
-    for item in await events_so_far(bus, started.run, ModelPublished):
-        published = item.event.data
-        if isinstance(published, ModelPublished) and published.round == number:
-            return published.server_state
-    return None
+    published = await find_data(bus, ModelPublished, run=started.run, round=number)
+    return published.server_state if published else None
 
 
 async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mapping[str, Ref]:

@@ -27,9 +27,8 @@ from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.core.views.result import is_chosen
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.client import Bus
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, find_data
 from fedbus.bus.recording.documents import read_document
-from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import some_of
 from fedbus.tools.own_code.source import code_digest
@@ -39,7 +38,7 @@ from fedbus.tools.run_control.deletion.withdrawn_runs import SiteWithdrawnError
 from fedbus.tools.run_control.lineage import withdrawn_sites_in
 from fedbus.tools.run_control.parsing import RunFileError, config_names
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
-from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.run_control.run_lookup import end_of
 from fedbus.tools.run_control.run_models import ModelUnknownError, RoundChoice, RunModels, find_models
 from fedbus.tools.run_control.run_sources import DataForModel, RunObjects, objects_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
@@ -131,8 +130,8 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
         earlier_norm = await _usual_norm_after(bus, started, number)
         run = replace(run, config=run.config.model_copy(update={"earlier_norm": earlier_norm}))
 
-    if isinstance(run.sources, RunObjects | DataForModel):
-        run = replace(run, sources=await _with_unlearned(bus, started, run.sources))
+    if isinstance(run.sources, RunObjects | DataForModel) and (end := await end_of(bus, started.run)):
+        run = replace(run, sources=_with_unlearned(run.sources, end))
 
     if isinstance(run.sources, RunObjects) and _keeps_sums(earlier, changes):
         run = replace(run, sources=run.sources.model_copy(update={"sums": _sums_of(run_models, number)}))
@@ -156,20 +155,12 @@ def _shown_score(started: RunStarted, models: RunModels, number: int) -> ScoredR
 
 async def _usual_norm_after(bus: EventBus, started: RunStarted, number: int) -> float | None:
     """Return the usual norm of updates up to a round. Without it, a user with a rare class would be an outlier."""
-    for item in await events_so_far(bus, started.run, RoundClosed):
-        closed = item.event.data
-        if isinstance(closed, RoundClosed) and closed.round == number:
-            return closed.usual_norm or None
-    return started.config.earlier_norm
+    closed = await find_data(bus, RoundClosed, run=started.run, round=number)
+    return (closed.usual_norm or None) if closed else started.config.earlier_norm
 
 
-async def _with_unlearned(
-    bus: EventBus, started: RunStarted, sources: RunObjects | DataForModel
-) -> RunObjects | DataForModel:
+def _with_unlearned(sources: RunObjects | DataForModel, end: RunFinished) -> RunObjects | DataForModel:
     """Return the sources with the classes that the earlier run has not taught its model."""
-    stored = await bus.find(filter_of(RunFinished, run=started.run))
-    if stored is None or not isinstance(end := stored.event.data, RunFinished):
-        return sources
     if isinstance(sources, DataForModel):
         return replace(sources, unlearned=end.unlearned)
     return sources.model_copy(update={"unlearned": end.unlearned})

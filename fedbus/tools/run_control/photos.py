@@ -32,7 +32,7 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.interface import EventBus, get_large, stored_events
+from fedbus.bus.interface import EventBus, get_large, newest_data, stored_events
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
@@ -100,9 +100,8 @@ async def _held_out_photos(bus: EventBus, started: RunStarted, models: RunModels
     # While the run goes on, its page asks every few seconds, which is too often to fetch all held-out photos.
     if not models.has_ended:
         return None
-    stored = await bus.newest(filter_of(ModelEvaluated, run=started.run, round=str(number)))
-    evaluated = stored.event.data if stored else None
-    if not isinstance(evaluated, ModelEvaluated) or evaluated.details is None:
+    evaluated = await newest_data(bus, ModelEvaluated, run=started.run, round=number)
+    if evaluated is None or evaluated.details is None:
         return None
     details = await read_document(bus, evaluated.details, EvaluationDetails)
     if not details.updated.predicted:

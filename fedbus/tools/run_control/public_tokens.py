@@ -8,8 +8,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.public_runs import is_public, missing_defence
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import EventBus
-from fedbus.bus.schemas.subjects import filter_of
+from fedbus.bus.interface import EventBus, find_data
 from fedbus.bus.schemas.tokens import TokenRecord
 
 
@@ -27,9 +26,8 @@ async def check_new_token(bus: Bus, record: TokenRecord) -> None:
     origin = _public_origin(record)
     if origin is None or record.run is None:
         return
-    start = await bus.find(filter_of(RunStarted, run=record.run))
-    started = start.event.data if start else None
-    if isinstance(started, RunStarted) and (defence := await missing_defence(bus, started)):
+    started = await find_data(bus, RunStarted, run=record.run)
+    if started and (defence := await missing_defence(bus, started)):
         raise UndefendedRunError(
             f"one visitor of {origin} could ruin the model of {started.run}",
             hint=f"under a new name, start a run {_anew(started, defence)}; or try this one on a page at "

@@ -6,7 +6,6 @@ publishes the one event to which the agents react.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import secrets
 from datetime import datetime
@@ -24,11 +23,10 @@ from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.subjects import events_of
+from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.tools.run_control.accountability import local_user
-from fedbus.tools.run_control.run_lookup import end_of, events_so_far, find_run, first_event, is_deleted
+from fedbus.tools.run_control.run_lookup import await_event, end_of, events_so_far, find_run, first_event, is_deleted
 from fedbus.tools.run_control.run_setup import NOBODY, Starter, start_run
 from fedbus.tools.run_control.run_sources import AnySources, StoredSources
 
@@ -179,16 +177,12 @@ async def _check_refusal(bus: EventBus, run: str) -> None:
     Raises:
         RunRefusedError: the labeller has ended the run.
     """
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(REFUSAL_S), bus.follow(events_of(run), essential=True) as items:
-            async for item in items:
-                if isinstance(item, Stored) and isinstance(item.event.data, ImagesLabelled):
-                    return
-                if isinstance(item, Stored) and isinstance(item.event.data, RunFinished):
-                    raise RunRefusedError(
-                        f"run {run} {item.event.data.status}: {item.event.data.reason}",
-                        hint="fix this where the labeller runs, and start another run",
-                    )
+    subjects = [events_of_type(event.TYPE, run) for event in (ImagesLabelled, RunFinished)]
+    first = await await_event(bus, subjects, within_s=REFUSAL_S)
+    if isinstance(first, RunFinished):
+        raise RunRefusedError(
+            f"run {run} {first.status}: {first.reason}", hint="fix this where the labeller runs, and start another run"
+        )
 
 
 async def check_free(bus: EventBus, run: str) -> None:

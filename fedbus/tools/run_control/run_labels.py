@@ -37,37 +37,29 @@ class LabelledPhoto(NamedTuple):
     is_in_class_folder: bool = False
 
 
-class _LabelledUser(NamedTuple):
-    event: ImagesLabelled
-    photos: UserPhotos
-    answers: tuple[Answer, ...]
-
-
 async def labelled_photos(bus: EventBus, started: RunStarted, dataset: RunDataset) -> AsyncIterator[LabelledPhoto]:
     """Yield the photos that have been labelled so far. Only runs whose dataset has a ``name`` know their files.
 
     Raises:
         ObjectMissingError: the photos were deleted, or are not in the recording.
     """
-    async for user in _labelled_users(bus, started, dataset):
-        images, _ = decode_examples(await get_large(bus.objects, user.event.shard))
-        reviewed = set(user.photos.reviewed)
-        for index, (image, answer) in enumerate(zip(images, user.answers, strict=True)):
-            label = user.event.labels[index]
-            is_by_person = label is not None and label == user.photos.true_labels[index]
-            in_class_folder = is_by_person and index not in reviewed
-            yield LabelledPhoto(user.photos.files[index], image, label, is_by_person, answer, in_class_folder)
-
-
-async def _labelled_users(bus: EventBus, started: RunStarted, dataset: RunDataset) -> AsyncIterator[_LabelledUser]:
     photos_of = {user.user: user.photos for user in dataset.users}
     async for stored in stored_events(bus, filter_of(ImagesLabelled, run=started.run)):
         event = stored.event.data
         assert isinstance(event, ImagesLabelled)
         # Only the first labels of a user count.
-        photos = photos_of.pop(event.user, None)
-        if photos is not None:
-            yield _LabelledUser(event, await read_document(bus, photos, UserPhotos), await _answers(bus, event))
+        ref = photos_of.pop(event.user, None)
+        if ref is None:
+            continue
+        photos = await read_document(bus, ref, UserPhotos)
+        answers = await _answers(bus, event)
+        images, _ = decode_examples(await get_large(bus.objects, event.shard))
+        reviewed = set(photos.reviewed)
+        for index, (image, answer) in enumerate(zip(images, answers, strict=True)):
+            label = event.labels[index]
+            is_by_person = label is not None and label == photos.true_labels[index]
+            in_class_folder = is_by_person and index not in reviewed
+            yield LabelledPhoto(photos.files[index], image, label, is_by_person, answer, in_class_folder)
 
 
 async def _answers(bus: EventBus, event: ImagesLabelled) -> tuple[Answer, ...]:

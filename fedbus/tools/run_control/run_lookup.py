@@ -5,6 +5,8 @@ Commands use these functions for a single question. To follow a run as it goes o
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -12,11 +14,11 @@ from difflib import get_close_matches
 from fedbus.agents.core.schemas.events import RunDeleted, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import EventBus, stored_events
+from fedbus.bus.interface import EventBus, find_data, stored_events
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.private_fields import require_private_fields
-from fedbus.bus.schemas.subjects import events_of, events_of_type, valid_token
+from fedbus.bus.schemas.subjects import events_of, events_of_type
 
 RECORDING = "recording.jsonl.gz"
 """Name of the recording in the folders that ``fedbus simulate --out`` and ``fedbus demo`` write."""
@@ -57,25 +59,25 @@ async def find_run(bus: EventBus, run: str) -> RunStarted:
         RunUnknownError: the bus has no run of this name.
         MalformedSubjectError: ``run`` is not a valid name of a run.
     """
-    stored = await bus.find(events_of_type("run.started", valid_token(run)))
+    started = await find_data(bus, RunStarted, run=run)
     if await is_deleted(bus, run):
         raise RunUnknownError(f"the run {run} was deleted", hint="fedbus run list shows all runs")
-    if stored is None and await _has_lost_start(bus, run):
+    if started is None and await _has_lost_start(bus, run):
         raise RunStartLostError(
             f"run {run} has lost its first event: the broker's store is damaged", hint="start another run"
         )
-    if stored is None or not isinstance(stored.event.data, RunStarted):
+    if started is None:
         near = get_close_matches(run, await _run_names(bus), n=1)
         suggestion = f"did you mean {near[0]}? " if near else ""
         raise RunUnknownError(
             f"there is no run {run!r} on this bus", hint=f"{suggestion}fedbus run list shows all runs"
         )
-    return stored.event.data
+    return started
 
 
 async def is_deleted(bus: EventBus, run: str) -> bool:
     """Return whether the deletion of a run has begun."""
-    return await bus.find(events_of_type(RunDeleted.TYPE, valid_token(run))) is not None
+    return await find_data(bus, RunDeleted, run=run) is not None
 
 
 async def _has_lost_start(bus: EventBus, run: str) -> bool:
@@ -94,12 +96,30 @@ async def _run_names(bus: EventBus) -> list[str]:
     return [item.event.data.run for item in reversed(await events_so_far(bus, "*", RunStarted))]
 
 
+async def await_event(bus: EventBus, subjects: Sequence[str], *, within_s: float) -> Payload | None:
+    """Wait for an event on one of these subjects, and return it, or None after so many seconds."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(within_s), bus.follow(subjects, essential=True) as items:
+            async for item in items:
+                if isinstance(item, Stored):
+                    return item.event.data
+    return None
+
+
 async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Sequence[Stored]:
     """Return the stored events of a run, or of all runs for "*", in order: those of these types, or else all."""
     subjects = [events_of_type(event.TYPE, run) for event in types] or events_of(run)
     events = [stored async for stored in stored_events(bus, subjects)]
     require_private_fields(events)
     return events
+
+
+async def open_runs(bus: EventBus) -> dict[str, RunStarted]:
+    """Return the starts of the runs that have not ended, by name and oldest first."""
+    events = [stored.event.data for stored in await events_so_far(bus, "*", RunStarted, RunFinished)]
+    ended = {data.run for data in events if isinstance(data, RunFinished)}
+    starts = [data for data in events if isinstance(data, RunStarted)]
+    return {started.run: started for started in starts if started.run not in ended}
 
 
 async def users_at_edges(bus: EventBus, started: RunStarted) -> int:
@@ -116,8 +136,7 @@ async def users_at_edges(bus: EventBus, started: RunStarted) -> int:
 
 async def end_of(bus: EventBus, run: str) -> RunFinished | None:
     """Return the event that ended a run, or ``None`` if it has not ended."""
-    stored = await bus.find(events_of_type(RunFinished.TYPE, run))
-    return stored.event.data if stored is not None and isinstance(stored.event.data, RunFinished) else None
+    return await find_data(bus, RunFinished, run=run)
 
 
 async def first_event(bus: EventBus, run: str) -> Stored | None:

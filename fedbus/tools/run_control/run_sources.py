@@ -7,18 +7,21 @@ the bus.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.core.schemas.class_sums import ClassIndices
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import ForkedFrom
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.artifacts.code_manifest import AnyManifest
+from fedbus.bus.interface import Objects
 from fedbus.bus.schemas.values import ObjectName, Ref
 from fedbus.data.dataset import HELD_OUT, Dataset
 from fedbus.tools.own_code.simulated import OwnCode
@@ -105,6 +108,14 @@ def objects_of(started: RunStarted) -> RunObjects:
     return RunObjects(
         dataset=started.dataset.name, artifacts=started.artifacts.name, base_model=started.base_model.name
     )
+
+
+async def stored_dataset(sources: RunObjects, objects: Objects) -> RunDataset | None:
+    """Return the dataset of an earlier run. Without a valid one, the start will say what is wrong."""
+    if ref := await objects.info(sources.dataset):
+        with suppress(ValidationError):
+            return RunDataset.model_validate_json(await objects.get(ref))
+    return None
 
 
 @dataclass(frozen=True)

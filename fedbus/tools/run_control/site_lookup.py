@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Protocol, runtime_checkable
 
@@ -17,6 +17,7 @@ from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.client import Bus
+from fedbus.bus.interface import Objects
 from fedbus.bus.schemas.invitations import expired_sites, invited_sites
 from fedbus.data.wording import listed
 
@@ -62,6 +63,12 @@ async def site_states(bus: Bus | SiteDirectory) -> list[SiteState]:
                     if state.site in away and _is_informative(state):
                         states[state.site] = state
     return list(states.values())
+
+
+async def sent_summaries(states: Iterable[SiteState], objects: Objects) -> dict[str, bytes]:
+    """Return the JSON of each site's summary, unless its operator has declined to send the present one."""
+    offering = [state for state in states if state.withheld != "declined"]
+    return {state.site: await objects.get(state.summary) for state in offering if state.summary}
 
 
 def awaited_approvals(states: Sequence[SiteState]) -> Iterator[str]:

@@ -11,7 +11,6 @@ from fedbus.agents.core.rounds.protection_notices import Notice, check_protected
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.running_statistics import batch_norms_of
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
@@ -20,7 +19,14 @@ from fedbus.tools.own_code.source import read_source
 from fedbus.tools.run_control.code_notices import code_notices
 from fedbus.tools.run_control.data_notices import DataNotice, data_notices, edge_notices
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources
+from fedbus.tools.run_control.run_sources import (
+    AnySources,
+    DataForModel,
+    RunObjects,
+    RunSources,
+    SiteSources,
+    stored_dataset,
+)
 from fedbus.tools.run_control.storage_notices import storage_notices
 
 
@@ -44,10 +50,11 @@ async def start_notices(
     # Statistical fits and the models of the user's own code have no ONNX graph, and no manifest of one.
     manifest = await _manifest_of(sources, objects) if config.has_graph else None
     if isinstance(sources, RunObjects):
-        facts = None if objects is None else await _stored_facts(objects, sources)
-        if facts is None:
+        model = await objects.info(sources.base_model) if objects is not None else None
+        dataset = await stored_dataset(sources, objects) if objects is not None else None
+        if model is None or dataset is None:
             return []
-        parameters, dataset = facts
+        parameters = model.size // 4  # A parameter is a float32.
         has_edges = dataset.has_edges
         notices = edge_notices(has_edges=has_edges)
     elif isinstance(sources, SiteSources):
@@ -85,18 +92,6 @@ async def _manifest_of(sources: AnySources, objects: Objects | None) -> Artifact
         if ref := await objects.info(name):
             return ArtifactManifest.model_validate_json(await objects.get(ref))
     return None
-
-
-async def _stored_facts(objects: Objects, names: RunObjects) -> tuple[int, RunDataset] | None:
-    """Return the number of trainable parameters, which are float32, and the dataset."""
-    model = await objects.info(names.base_model)
-    dataset = await objects.info(names.dataset)
-    if model is None or dataset is None:
-        return None
-    try:
-        return model.size // 4, RunDataset.model_validate_json(await objects.get(dataset))
-    except ValidationError:
-        return None
 
 
 def statistics_warnings(config: RunConfig, manifest: ArtifactManifest) -> list[str]:

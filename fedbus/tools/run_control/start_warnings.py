@@ -1,7 +1,7 @@
 """Store the warnings of a study's start in its run, from where they reach its result.
 
-They travel as the ``findings`` of the run's dataset, which sites of every release can read. Those allow only a few
-texts, so each text has several warnings, one in a line.
+They travel as the ``findings`` of the run's dataset. Those allow only a few texts, so each text has several warnings,
+one in a line.
 """
 
 from __future__ import annotations
@@ -27,12 +27,6 @@ from fedbus.tools.run_control.run_sources import RunObjects, SiteSources
 
 ON_PLAN = "About the plan: "
 """Begins a warning that follows from the plan's file, and so holds for any sites."""
-
-
-async def sent_summaries(states: Iterable[SiteState], objects: Objects) -> dict[str, bytes]:
-    """Return the JSON of each site's summary, unless its operator has declined to send the present one."""
-    offering = [state for state in states if state.withheld != "declined"]
-    return {state.site: await objects.get(state.summary) for state in offering if state.summary}
 
 
 def usable_summaries(contents: Mapping[str, bytes]) -> dict[str, Summary]:
@@ -76,14 +70,6 @@ def _joined(warnings: Iterable[str]) -> Iterator[str]:
         lines.append(warning)
     if lines:
         yield "\n".join(lines)
-
-
-async def stored_dataset(sources: RunObjects, objects: Objects) -> RunDataset | None:
-    """Return the dataset of an earlier run. Without a valid one, the start will say what is wrong."""
-    if ref := await objects.info(sources.dataset):
-        with suppress(ValidationError):
-            return RunDataset.model_validate_json(await objects.get(ref))
-    return None
 
 
 def warnings_on_plan(dataset: RunDataset | None) -> list[str]:

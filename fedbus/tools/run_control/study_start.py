@@ -33,16 +33,14 @@ from fedbus.tools.plans.comparison import SiteComparison, unsettled_in_plan
 from fedbus.tools.plans.reading import checked_plan
 from fedbus.tools.run_control.fit_start import model_file
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_sources import RunObjects, SiteSources, StoredSources
+from fedbus.tools.run_control.run_sources import RunObjects, SiteSources, StoredSources, stored_dataset
 from fedbus.tools.run_control.site_budgets import base_model_of
-from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
+from fedbus.tools.run_control.site_lookup import SiteDirectory, sent_summaries, site_states
 from fedbus.tools.run_control.start_warnings import (
     ON_PLAN,
     as_findings,
     notices_of,
     on_earlier_summaries,
-    sent_summaries,
-    stored_dataset,
     usable_summaries,
     warnings_on_plan,
     with_findings,

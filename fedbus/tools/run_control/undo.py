@@ -9,7 +9,6 @@ the agents have carried them out.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections import defaultdict
 from collections.abc import Collection, Sequence
@@ -34,12 +33,11 @@ from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectMissingE
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.audit import AuditEntry
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.run_control.accountability import local_user
 from fedbus.tools.run_control.run_commands import RoundRefusedError, check_round
-from fedbus.tools.run_control.run_lookup import end_of, events_so_far, find_run
+from fedbus.tools.run_control.run_lookup import await_event, end_of, events_so_far, find_run
 from fedbus.tools.run_control.run_models import RoundChoice, find_models
 from fedbus.visitors.removal_words import parts_in
 
@@ -272,7 +270,7 @@ async def _request_next_round(
         try:
             await bus.publish(RoundStarted(run=run, round=number, base_model=base_model, without=without))
         except ConflictingEventError:
-            await _first_event(bus, [filter_of(RoundPlanned, run=run, round=str(number))], within_s=PLANNED_WAIT_S)
+            await await_event(bus, [filter_of(RoundPlanned, run=run, round=str(number))], within_s=PLANNED_WAIT_S)
         else:
             return number
     raise RoundRefusedError(f"round {number} of {run} is already requested", hint="try again once it is planned")
@@ -281,7 +279,7 @@ async def _request_next_round(
 async def _wait_until_done(bus: EventBus, run: str, number: int, done: type[RoundPlanned | ModelPublished]) -> None:
     """Wait for this event of a requested round. Raise an error if it does not come."""
     of_round = [filter_of(kind, run=run, round=str(number)) for kind in (done, RoundFailed)]
-    match await _first_event(bus, [*of_round, filter_of(RunFinished, run=run)], within_s=DONE_WAIT_S):
+    match await await_event(bus, [*of_round, filter_of(RunFinished, run=run)], within_s=DONE_WAIT_S):
         case None:
             raise UndoPendingError(
                 f"round {number} of {run} is requested, but pages have not changed within {DONE_WAIT_S:.0f} s",
@@ -292,16 +290,6 @@ async def _wait_until_done(bus: EventBus, run: str, number: int, done: type[Roun
                 f"round {number} of {run} has not changed the model: {reason or 'the run has ended'}",
                 hint=f"fedbus watch {run} shows which model pages have",
             )
-
-
-async def _first_event(bus: EventBus, subjects: Sequence[str], *, within_s: float) -> Payload | None:
-    """Wait for an event on one of these subjects, and return it, or None after so many seconds."""
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(within_s), bus.follow(subjects, essential=True) as items:
-            async for item in items:
-                if isinstance(item, Stored):
-                    return item.event.data
-    return None
 
 
 async def _record(bus: EventBus, run: str, by: str, detail: str) -> None:

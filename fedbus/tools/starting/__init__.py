@@ -7,7 +7,7 @@ and starts the prepared run.
 
 Open ``preparer.py`` first, which lists the steps.
 
-- Shared by all kinds: ``request``, ``run_kind``, ``workspace`` and ``listener``.
+- Shared by all kinds: ``request``, ``workspace`` and ``listener``.
 - Data on the server: ``server_run``, ``server_data`` and ``raw_sources``.
 - Labels and classes: ``photo_labels``, ``true_labels``, ``labeller_ahead``, ``held_out_features``, ``own_classes``
   and ``given_classes``.

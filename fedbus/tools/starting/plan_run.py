@@ -11,7 +11,7 @@ from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, reso
 from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.simulation.update_size import check_update_size
 from fedbus.tools.starting.request import RunRequest
-from fedbus.tools.starting.run_kind import RunKind
+from fedbus.tools.starting.workspace import Workspace
 
 
 def names_plan(request: RunRequest) -> bool:
@@ -40,19 +40,16 @@ def check_plan_sources(request: RunRequest) -> None:
         raise WrongUsageError(message, hint="leave one of them out")
 
 
-class PlanAtSites(RunKind):
-    """Prepares all analyses of a plan as one fit."""
+def prepare_plan(request: RunRequest, workspace: Workspace) -> PreparedRun:
+    """Return all analyses of a plan as one fit, after checking the plan against the sites' summaries."""
+    from fedbus.tools.run_control.study_start import most_sums, with_plan
 
-    def prepare(self, request: RunRequest) -> PreparedRun:
-        """Return the run, after checking its plan against the sites' summaries."""
-        from fedbus.tools.run_control.study_start import most_sums, with_plan
-
-        request = request.with_defaults(FIXED).changed(fields.FIT.to(PLAN), fields.TASK_TYPE.to(STUDY))
-        run = resolve_and_check(request.draft, request.folder, request.origin)
-        path = request.source(fields.PLAN_FILE)
-        if path is None:
-            raise WrongUsageError("the study needs the file of its analysis plan", hint="add `sources.plan=FILE`")
-        run = with_plan(run, path, request.summaries or {}, self._listener.note)
-        assert isinstance(run.sources, SiteSources)
-        check_update_size(run.config, most_sums(run.sources.base_model, run.config))
-        return run
+    request = request.with_defaults(FIXED).changed(fields.FIT.to(PLAN), fields.TASK_TYPE.to(STUDY))
+    run = resolve_and_check(request.draft, request.folder, request.origin)
+    path = request.source(fields.PLAN_FILE)
+    if path is None:
+        raise WrongUsageError("the study needs the file of its analysis plan", hint="add `sources.plan=FILE`")
+    run = with_plan(run, path, request.summaries or {}, workspace.listener.note)
+    assert isinstance(run.sources, SiteSources)
+    check_update_size(run.config, most_sums(run.sources.base_model, run.config))
+    return run

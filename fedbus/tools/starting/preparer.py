@@ -3,7 +3,7 @@
 The settings move in one direction:
 
 1. ``RunRequest`` has parsed them into a ``Draft``, which holds only what the requester has chosen.
-2. ``RunPreparer.prepare`` takes the steps that several kinds of runs share, and selects a ``RunKind``.
+2. ``RunPreparer.prepare`` takes the steps that several kinds of runs share, and selects the kind.
 3. The kind adds its defaults, and provides the model and the data. Each of its steps returns a new request.
 4. ``resolving.py`` turns the last draft into the ``RunConfig``.
 
@@ -22,13 +22,12 @@ from fedbus.tools.run_control.counts import convert_counts
 from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve
 from fedbus.tools.starting.fit_run import read_fit
 from fedbus.tools.starting.listener import PreparationListener
-from fedbus.tools.starting.plan_run import PlanAtSites, check_plan_sources, names_plan
+from fedbus.tools.starting.plan_run import check_plan_sources, names_plan, prepare_plan
 from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.request import RunRequest
-from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.server_run import RunOnServer
-from fedbus.tools.starting.site_run import FitAtSites, TrainingAtSites
-from fedbus.tools.starting.visitor_run import RunWithVisitors, check_visitor_sources
+from fedbus.tools.starting.site_run import prepare_fit, prepare_training
+from fedbus.tools.starting.visitor_run import check_visitor_sources, prepare_for_visitors
 from fedbus.tools.starting.workspace import Workspace
 from fedbus.visitors.settings import with_places
 
@@ -74,13 +73,14 @@ class RunPreparer:
                 # The run file of an earlier run has all settings, and names a model in the object store. Nothing is
                 # left to build.
                 return resolve(request.draft, request.folder, request.origin)
-        kind = self._kind_of(request)
-        run = kind.prepare(request)
-        is_converted = kind is self._on_server and is_raw(request.source(fields.DATA))
-        if is_converted and self._workspace.listener.lists_skipped_files:
+            run = self._prepare_with_real_users(request)
+            before_labels(run)
+            return run
+        run = self._on_server.prepare(request)
+        if is_raw(request.source(fields.DATA)) and self._workspace.listener.lists_skipped_files:
             run = replace(run, sources=replace(run.files, are_skipped_listed=True))
         before_labels(run)
-        kind.label(run)
+        self._on_server.label(run)
         return run
 
     def fit_shared(self, request: RunRequest, *, needs_artifacts: bool = True) -> dict[str, Any]:
@@ -90,13 +90,11 @@ class RunPreparer:
         """
         return self._on_server.shared_settings(request, needs_artifacts=needs_artifacts).as_tables()
 
-    def _kind_of(self, request: RunRequest) -> RunKind:
+    def _prepare_with_real_users(self, request: RunRequest) -> PreparedRun:
         if request.is_for_visitors:
-            return RunWithVisitors(self._workspace)
-        if not request.knows_sites:
-            return self._on_server
+            return prepare_for_visitors(request, self._workspace)
         if names_plan(request):
-            return PlanAtSites(self._workspace)
+            return prepare_plan(request, self._workspace)
         if request.draft.is_on(fields.FIT):
-            return FitAtSites(self._workspace)
-        return TrainingAtSites(self._workspace)
+            return prepare_fit(request, self._workspace)
+        return prepare_training(request, self._workspace)

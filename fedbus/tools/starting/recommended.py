@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,7 +15,9 @@ from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.strategies.fedavg import Anchored, FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest, load_manifest
+from fedbus.data.wording import Note
 from fedbus.tools.run_control.parsing import with_masks_expanded
+from fedbus.tools.starting.request import RunRequest
 
 ENCODING = "topk:0.04"
 """Sends the 4 % of an update that change most. A user changes few of ImageNet's classes (docs/browsers/vit.md)."""
@@ -77,6 +79,14 @@ def recommended_for_visitors(chosen: Draft, artifacts: Path) -> list[Recommendat
     if has_other_strategy or _is_protected(chosen) or not _knows_imagenet(manifest):
         return []
     return list(_savings(chosen, manifest, _FAST))
+
+
+def with_recommendations(request: RunRequest, recommendations: Iterable[Recommendation], note: Note) -> RunRequest:
+    """Return the request with these settings, and report each to the requester."""
+    for recommendation in recommendations:
+        note(recommendation.sentence("this model"))
+        request = request.changed(recommendation.draft)
+    return request
 
 
 def _knows_imagenet(manifest: ArtifactManifest) -> bool:

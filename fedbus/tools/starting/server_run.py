@@ -18,19 +18,18 @@ from fedbus.tools.starting.new_head import with_head_strategy
 from fedbus.tools.starting.own_classes import check_own_classes, with_teacher_and_student
 from fedbus.tools.starting.photo_labels import note_crop
 from fedbus.tools.starting.raw_sources import is_raw
-from fedbus.tools.starting.recommended import recommended_settings
+from fedbus.tools.starting.recommended import recommended_settings, with_recommendations
 from fedbus.tools.starting.request import RunRequest
-from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.server_data import ServerData, with_criterion
 from fedbus.tools.starting.true_labels import with_true_labels
 from fedbus.tools.starting.workspace import Workspace
 
 
-class RunOnServer(RunKind):
+class RunOnServer:
     """Prepares runs with data on the server. Requests for the same data share datasets and artifacts."""
 
     def __init__(self, workspace: Workspace) -> None:
-        super().__init__(workspace)
+        self._workspace = workspace
         self._data = ServerData(workspace)
 
     def prepare(self, request: RunRequest) -> PreparedRun:
@@ -52,7 +51,8 @@ class RunOnServer(RunKind):
             artifacts = sources_in(request.draft, request.folder).artifacts
             request = with_head_strategy(request, artifacts, self._workspace.note_once)
             if not has_own_classes:
-                request = self._with_recommendations(request)
+                recommendations = recommended_settings(request.draft, artifacts)
+                request = with_recommendations(request, recommendations, self._workspace.note_once)
 
         has_own_scores = code is not None and "evaluate" in code.source.functions
         if not (has_own_scores or request.draft.is_on(fields.FIT) or STORED_OBJECTS in request.draft):
@@ -65,7 +65,10 @@ class RunOnServer(RunKind):
         return with_true_labels(run, self._workspace.note_once, has_own_classes=has_own_classes)
 
     def label(self, run: PreparedRun) -> None:
-        """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels."""
+        """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels.
+
+        This is a separate step because it can take minutes, and commands first print what the run will do.
+        """
         if isinstance(run.sources, RunSources):
             self._data.label_once(run.sources.evaluated_on, run.config.labelling)
 
@@ -87,14 +90,6 @@ class RunOnServer(RunKind):
         """Return the request with prepared data, artifacts and a partition that suit each other."""
         request = self._data.with_datasets(_without_sample_beside_edges(request))
         return self._data.with_artifacts_and_partition(request)
-
-    def _with_recommendations(self, request: RunRequest) -> RunRequest:
-        """Add recommended values for settings that the request leaves open, and report each to the requester."""
-        sources = sources_in(request.draft, request.folder)
-        for recommendation in recommended_settings(request.draft, sources.artifacts):
-            self._workspace.note_once(recommendation.sentence("this model"))
-            request = request.changed(recommendation.draft)
-        return request
 
 
 def _without_sample_beside_edges(request: RunRequest) -> RunRequest:

@@ -33,10 +33,11 @@ from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.simulation.update_size import check_update_size
 from fedbus.tools.starting.code_settings import code_of, has_own_model, python_of, with_code_settings
 from fedbus.tools.starting.fit_run import with_task_type
+from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.new_head import with_head_strategy
 from fedbus.tools.starting.request import RunRequest
-from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
+from fedbus.tools.starting.workspace import Workspace
 
 _OF_SERVER_DATA = (fields.EXAMPLES_PER_USER, fields.DATA, fields.HELD_OUT, fields.PARTITION, fields.EDGES)
 """Settings that describe examples on the server or on its edge servers, which a run at sites does not have."""
@@ -45,90 +46,90 @@ _TRAIN_ON_ALL = fields.TRAIN_ON.to("all")
 _SCHEMA_HINT = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"
 
 
-class FitAtSites(RunKind):
-    """Prepares a fit of the sites' rows."""
-
-    def prepare(self, request: RunRequest) -> PreparedRun:
-        """Return the run, after writing the model for its first round, which follows from the schema alone."""
-        _refuse_server_data(request)
-        schema = request.source(fields.SCHEMA)
-        if schema is None:
-            name = request.draft.written(fields.FIT)
-            raise WrongUsageError(f"the {name} model needs a schema of the sites' tables", hint=_SCHEMA_HINT)
-        dataset, _ = read_schema(schema)
-        request = with_task_type(request, dataset)
-        run = resolve_and_check(request.draft, request.folder, request.origin)
-        assert run.config.table_fit is not None
-        folder = self._workspace.new_folder()
-        manifest = write_fit(run.config.table_fit, dataset, folder)
-        return replace(run, sources=SiteSources(folder, manifest, dataset_fields(schema)))
+def prepare_fit(request: RunRequest, workspace: Workspace) -> PreparedRun:
+    """Return a fit of the sites' rows, after writing its first model, which follows from the schema alone."""
+    _refuse_server_data(request)
+    schema = request.source(fields.SCHEMA)
+    if schema is None:
+        name = request.draft.written(fields.FIT)
+        raise WrongUsageError(f"the {name} model needs a schema of the sites' tables", hint=_SCHEMA_HINT)
+    dataset, _ = read_schema(schema)
+    request = with_task_type(request, dataset)
+    run = resolve_and_check(request.draft, request.folder, request.origin)
+    assert run.config.table_fit is not None
+    folder = workspace.new_folder()
+    manifest = write_fit(run.config.table_fit, dataset, folder)
+    return replace(run, sources=SiteSources(folder, manifest, dataset_fields(schema)))
 
 
-class TrainingAtSites(RunKind):
-    """Prepares a model whose weights the sites train, with an engine of fedbus or with own code."""
+def prepare_training(request: RunRequest, workspace: Workspace) -> PreparedRun:
+    """Return a run whose sites train weights, after loading its code's first model or building one for its schema."""
+    _refuse_server_data(request)
+    chosen = request
+    request = request.with_defaults(_TRAIN_ON_ALL)
+    code = code_of(request)
+    functions: frozenset[str] = frozenset()
+    if code:
+        source = read_source(code)
+        functions = source.functions
+        # If the code has ``initial``, or ``sources.initial`` names a file, ``has_own_model`` is true from here on.
+        request = with_code_settings(request, source)
 
-    def prepare(self, request: RunRequest) -> PreparedRun:
-        """Return the run, after loading the first model of its code or building one for its schema."""
-        _refuse_server_data(request)
-        chosen = request
-        request = request.with_defaults(_TRAIN_ON_ALL)
-        code = code_of(request)
-        functions: frozenset[str] = frozenset()
-        if code:
-            source = read_source(code)
-            functions = source.functions
-            # If the code has ``initial``, or ``sources.initial`` names a file, ``has_own_model`` is true from here on.
-            request = with_code_settings(request, source)
+    # Validate the settings before the slow work on the model. A run with artifacts is resolved again below,
+    # because these bring further defaults, such as the learning rate.
+    run = resolve_and_check(request.draft, request.folder, request.origin)
+    config = run.config
+    _check_sources(sources_spec(request.draft), functions, code_has_model=bool(code) and has_own_model(request))
+    if config.criterion.class_name and "evaluate" in functions:
+        raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
+    data_format = _data_format(request.source(fields.SCHEMA))
+    python = python_of(request)
 
-        # Validate the settings before the slow work on the model. A run with artifacts is resolved again below,
-        # because these bring further defaults, such as the learning rate.
-        run = resolve_and_check(request.draft, request.folder, request.origin)
-        config = run.config
-        _check_sources(sources_spec(request.draft), functions, code_has_model=bool(code) and has_own_model(request))
-        if config.criterion.class_name and "evaluate" in functions:
-            raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
-        data_format = _data_format(request.source(fields.SCHEMA))
-        python = python_of(request)
+    if code and has_own_model(request):
+        if config.has_stop_rule and "evaluate" not in functions:
+            raise SettingsConflictError(f"stopping early needs scores, and {code} has no function evaluate")
+        folder = workspace.new_folder()
+        manifest = _write_own_model(request, config, code, folder, workspace.listener)
+        sources = SiteSources(folder, manifest, data_format, code, python)
+    else:
+        folder, run = _resolve_with_artifacts(request if code else chosen, workspace.listener, for_code=bool(code))
+        sources = SiteSources(folder, load_manifest(folder), data_format, code, python)
+    check_update_size(run.config, sources.manifest.trainable_count)
+    return replace(run, sources=sources)
 
-        if code and has_own_model(request):
-            if config.has_stop_rule and "evaluate" not in functions:
-                raise SettingsConflictError(f"stopping early needs scores, and {code} has no function evaluate")
-            folder = self._workspace.new_folder()
-            manifest = self._write_own_model(request, config, code, folder)
-            sources = SiteSources(folder, manifest, data_format, code, python)
-        else:
-            folder, run = self._resolve_with_artifacts(request if code else chosen, for_code=bool(code))
-            sources = SiteSources(folder, load_manifest(folder), data_format, code, python)
-        check_update_size(run.config, sources.manifest.trainable_count)
-        return replace(run, sources=sources)
 
-    def _write_own_model(self, request: RunRequest, config: RunConfig, code: str, folder: Path) -> CodeManifest:
-        """Write the first model into ``folder``, from the file ``sources.initial`` or the code's ``initial``."""
-        initial = request.source(fields.INITIAL)
-        with self._listener.building() as stage:
-            stage("loading the first model")
-            return write_initial(
-                code, folder, initial=initial, python=python_of(request), seed=config.seed, params=config.params
-            )
+def _write_own_model(
+    request: RunRequest, config: RunConfig, code: str, folder: Path, listener: PreparationListener
+) -> CodeManifest:
+    """Write the first model into ``folder``, from the file ``sources.initial`` or the code's ``initial``."""
+    initial = request.source(fields.INITIAL)
+    with listener.building() as stage:
+        stage("loading the first model")
+        return write_initial(
+            code, folder, initial=initial, python=python_of(request), seed=config.seed, params=config.params
+        )
 
-    def _resolve_with_artifacts(self, request: RunRequest, *, for_code: bool) -> tuple[Path, PreparedRun]:
-        """Find or build artifacts for the schema. Return their folder, and the run with their defaults.
 
-        ``for_code`` is true if own code will train this model.
-        """
-        schema = request.source(fields.SCHEMA)
-        assert schema is not None, "_check_sources demands a schema or an own model"
-        draft = request.draft
-        named = draft.get(fields.ARTIFACTS)
-        named_folder = artifacts_folder(named, request.folder) if named else None
-        folder = artifacts_for(schema, request.pretrained_model, named_folder, self._listener, for_code=for_code)
-        if not for_code:
-            draft = with_criterion(with_head_strategy(request, folder, self._listener.note).draft, schema)
-        if not has_class_sums(draft.get(fields.STRATEGY)):
-            draft = draft.with_defaults(_TRAIN_ON_ALL)
-        # The artifacts now replace all sources from which they were built.
-        draft = draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder))
-        return folder, resolve_and_check(draft, origin=request.origin)
+def _resolve_with_artifacts(
+    request: RunRequest, listener: PreparationListener, *, for_code: bool
+) -> tuple[Path, PreparedRun]:
+    """Find or build artifacts for the schema. Return their folder, and the run with their defaults.
+
+    ``for_code`` is true if own code will train this model.
+    """
+    schema = request.source(fields.SCHEMA)
+    assert schema is not None, "_check_sources demands a schema or an own model"
+    draft = request.draft
+    named = draft.get(fields.ARTIFACTS)
+    named_folder = artifacts_folder(named, request.folder) if named else None
+    folder = artifacts_for(schema, request.pretrained_model, named_folder, listener, for_code=for_code)
+    if not for_code:
+        draft = with_criterion(with_head_strategy(request, folder, listener.note).draft, schema)
+    if not has_class_sums(draft.get(fields.STRATEGY)):
+        draft = draft.with_defaults(_TRAIN_ON_ALL)
+    # The artifacts now replace all sources from which they were built.
+    draft = draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder))
+    return folder, resolve_and_check(draft, origin=request.origin)
 
 
 def _refuse_server_data(request: RunRequest) -> None:
@@ -144,7 +145,7 @@ def _data_format(schema: Path | None) -> dict[str, Any]:
     """Return the fields of ``RunDataset`` with which sites encode their data.
 
     Raise WrongUsageError if the label is a survival time, which the schema shows by naming an ``event`` column. Only
-    ``FitAtSites`` supports such labels.
+    ``prepare_fit`` supports such labels.
     """
     if schema is None:
         # The code's ``load`` reads the data, so the server does not know their classes.

@@ -38,10 +38,10 @@ from fedbus.tools.starting.labelled_files import read_labelled
 from fedbus.tools.starting.listener import PreparationListener
 from fedbus.tools.starting.new_head import allows_class_sums, with_head_strategy
 from fedbus.tools.starting.raw_sources import is_raw
-from fedbus.tools.starting.recommended import recommended_for_visitors
+from fedbus.tools.starting.recommended import recommended_for_visitors, with_recommendations
 from fedbus.tools.starting.request import RunRequest
-from fedbus.tools.starting.run_kind import RunKind
 from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
+from fedbus.tools.starting.workspace import Workspace
 
 CLIPPING = (fields.CLIP_TO_MEDIAN.to(1.0), fields.MAX_UPDATE_NORM.to(0.5), fields.NORM_ACTION.to("clip"))
 """Defaults that limit hostile updates in a run without class sums or secure aggregation.
@@ -55,55 +55,48 @@ _OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fi
 """Sources that only other kinds of runs can use."""
 
 
-class RunWithVisitors(RunKind):
-    """Prepares runs that learn from visitors."""
+def prepare_for_visitors(request: RunRequest, workspace: Workspace) -> PreparedRun:
+    """Return a run with visitors, after building its model and converting the operator's examples."""
+    listener = workspace.listener
+    _check_request(request)
+    if not allows_class_sums(request):
+        # Validate the settings once before the slow build, without the tables that depend on the model.
+        trial = _with_defaults(request).draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS, PROTECTION)
+        resolve_and_check(trial, request.folder, request.origin)
 
-    def prepare(self, request: RunRequest) -> PreparedRun:
-        """Return the run, after building its model and converting the operator's examples."""
-        _check_request(request)
-        if not allows_class_sums(request):
-            # Validate the settings once before the slow build, without the tables that depend on the model.
-            trial = _with_defaults(request).draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS, PROTECTION)
-            resolve_and_check(trial, request.folder, request.origin)
+    artifacts = _artifacts(request, listener)
+    manifest = load_manifest(artifacts)
+    request = _with_defaults(with_head_strategy(request, artifacts, listener.note))
+    if request.source(fields.TRUSTED) and not _has_class_sums(request):
+        raise WrongUsageError(_TRUSTED_NEEDS)
+    request = with_recommendations(request, recommended_for_visitors(request.draft, artifacts), listener.note)
+    # Validate them again, with the built model as the only source.
+    draft = request.draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(artifacts))
+    config = resolve(draft, Path(), request.origin).config
+    if config.round_updates < fewest_users(config) and not config.sends_sums:
+        # The noise usually needs more visitors than the masks, and its refusal names enough for both.
+        check_protected_start(config, manifest.trainable_count)
+    run = resolve_and_check(draft, origin=request.origin)
 
-        artifacts = _artifacts(request, self._listener)
-        manifest = load_manifest(artifacts)
-        request = _with_defaults(with_head_strategy(request, artifacts, self._listener.note))
-        if request.source(fields.TRUSTED) and not _has_class_sums(request):
-            raise WrongUsageError(_TRUSTED_NEEDS)
-        request = self._with_recommendations(request, artifacts)
-        # Validate them again, with the built model as the only source.
-        draft = request.draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(artifacts))
-        config = resolve(draft, Path(), request.origin).config
-        if config.round_updates < fewest_users(config) and not config.sends_sums:
-            # The noise usually needs more visitors than the masks, and its refusal names enough for both.
-            check_protected_start(config, manifest.trainable_count)
-        run = resolve_and_check(draft, origin=request.origin)
+    # For a table, a schema tells browsers how to encode their rows. Photos and texts need only the classes.
+    schema = request.source(fields.SCHEMA)
+    data_format = dataset_fields(schema) if schema else {"classes": manifest.model.classes}
+    return replace(run, sources=_with_examples(request, SiteSources(artifacts, manifest, data_format), workspace))
 
-        # For a table, a schema tells browsers how to encode their rows. Photos and texts need only the classes.
-        schema = request.source(fields.SCHEMA)
-        data_format = dataset_fields(schema) if schema else {"classes": manifest.model.classes}
-        return replace(run, sources=self._with_examples(request, SiteSources(artifacts, manifest, data_format)))
 
-    def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
-        """Return the request with the training settings that are recommended for its model, and report each one."""
-        for recommendation in recommended_for_visitors(request.draft, artifacts):
-            self._listener.note(recommendation.sentence("this model"))
-            request = request.changed(recommendation.draft)
-        return request
-
-    def _with_examples(self, request: RunRequest, sources: SiteSources) -> SiteSources:
-        """Return the sources with the held-out and the trusted examples that the request names."""
-        folder = self._workspace.new_folder()
-        if held_out := request.source(fields.HELD_OUT):
-            sources = replace(sources, held_out=_labelled(held_out, sources, folder / HELD_OUT, self._listener))
-        if trusted := request.source(fields.TRUSTED):
-            sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", self._listener))
-            _check_trusted(sources, trusted, self._listener)
-        if sources.held_out and sources.trusted:
-            tested = _without_trusted(sources.held_out, sources.trusted, folder / "tested", self._listener)
-            sources = replace(sources, held_out=tested)
-        return sources
+def _with_examples(request: RunRequest, sources: SiteSources, workspace: Workspace) -> SiteSources:
+    """Return the sources with the held-out and the trusted examples that the request names."""
+    listener = workspace.listener
+    folder = workspace.new_folder()
+    if held_out := request.source(fields.HELD_OUT):
+        sources = replace(sources, held_out=_labelled(held_out, sources, folder / HELD_OUT, listener))
+    if trusted := request.source(fields.TRUSTED):
+        sources = replace(sources, trusted=_labelled(trusted, sources, folder / "trusted", listener))
+        _check_trusted(sources, trusted, listener)
+    if sources.held_out and sources.trusted:
+        tested = _without_trusted(sources.held_out, sources.trusted, folder / "tested", listener)
+        sources = replace(sources, held_out=tested)
+    return sources
 
 
 def check_visitor_sources(request: RunRequest) -> None:

@@ -9,6 +9,7 @@ from statistics import median_low
 from fedbus.agents.core.schemas.events import EVALUATOR, LABELLER, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.bus.client import Bus
+from fedbus.bus.interface import find_data
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.tools.status.liveness import Liveness
@@ -67,10 +68,9 @@ async def own_agent_of(bus: Bus, view: RunView, role: str) -> str:
     """Return the own agent that a run depends on in this role, such as "evaluator dusk", or an empty text."""
     assert view.started is not None
     if role == EVALUATOR:
-        stored = await bus.find(filter_of(ModelEvaluated, run=view.run, round="0"))
-        data = stored.event.data if stored else None
-        if isinstance(data, ModelEvaluated) and data.evaluator:
-            return f"evaluator {data.evaluator}"
+        evaluated = await find_data(bus, ModelEvaluated, run=view.run, round=0)
+        if evaluated and evaluated.evaluator:
+            return f"evaluator {evaluated.evaluator}"
     if role == LABELLER:
         if name := own_labeller_of(view.labels):
             return f"labeller {name}"

@@ -15,6 +15,7 @@ from fedbus.data.partition import SCHEMES_HELP, class_counts, partition
 from fedbus.data.plots import counts_table, draw_counts
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.data_messages import print_line
+from fedbus.tools.run_control.run_data import user_name
 
 _PARTITIONS = Output("partition")
 
@@ -36,8 +37,7 @@ def partition_command(
     _PARTITIONS.check(*filter(None, (out, picture)))
     loaded = load_dataset(dataset)
     owned = partition(loaded, users, examples, scheme, seed=seed)
-    width = max(3, len(str(users - 1)))
-    names = [f"user-{index:0{width}d}" for index in range(users)]
+    names = [user_name(index, users) for index in range(users)]
     counts = class_counts(owned, loaded.labels, len(loaded.classes))
     console.print(counts_table(counts, names, loaded.classes))
     unused = len(loaded.labels) - sum(map(len, owned))

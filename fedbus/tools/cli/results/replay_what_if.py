@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from rich import box
 from rich.table import Table
 
 from fedbus.agents.core.schemas.measures import Measure
@@ -16,6 +15,7 @@ from fedbus.bus.process.outputs import Output
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.result_table import as_csv
+from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.progress_bar import progress_bar
@@ -124,7 +124,6 @@ def _users_table(users: Sequence[Influence], metric: Measure) -> Table:
 
 
 def _table(*headings: str) -> Table:
-    table = Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
-    for index, heading in enumerate(headings):
-        table.add_column(heading, justify="right" if index else "left", no_wrap=index == 0)
+    table = ruled_table(headings, padding=(0, 1, 0, 0))
+    table.columns[0].no_wrap = True
     return table

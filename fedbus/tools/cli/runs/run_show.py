@@ -9,7 +9,6 @@ there too.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from itertools import islice
 from typing import Annotated, Any
@@ -26,8 +25,9 @@ from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.views.best import REPORT_HALF, name_of
 from fedbus.agents.core.views.metric import further_criterion, means_text, measures_text
 from fedbus.agents.core.views.result import RunResult
-from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.bus.interface import EventBus, newest_data
 from fedbus.data.wording import first_of, number_of
+from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.listed_runs import ListedRun, read_summaries
@@ -52,7 +52,8 @@ _OTHER_ROWS: dict[str, Any] = {
 
 
 @for_researchers  # The command also works through the gateway, without a login at the broker.
-def run_show(
+@asynchronous
+async def run_show(
     run: RunArgument,
     toml: Annotated[
         bool, typer.Option("--toml", help="Print a run file. With run start --config, it starts the same run again.")
@@ -60,7 +61,7 @@ def run_show(
     as_json: Annotated[bool, typer.Option("--json", help="Print the event run.started as JSON.")] = False,
 ) -> None:
     """Show a run's settings and its progress."""
-    (summary,) = asyncio.run(read_summaries(run))
+    (summary,) = await read_summaries(run)
     if toml:
         # Import it here, because it takes long and the other commands do not need it.
         from fedbus.tools.run_control.run_toml import as_toml
@@ -70,10 +71,15 @@ def run_show(
     if as_json:
         typer.echo(summary.started.model_dump_json(indent=2, ensure_ascii=True))
         return
-    rows = _rows(summary)
     obstacles: list[Obstacle] = []
-    if summary.finished is None:
-        rows["status"], obstacles = asyncio.run(_diagnosed_status(summary))
+    async with reached("cli") as bus:
+        rows = await _rows(bus, summary)
+        if summary.finished is None:
+            # Import it here, because it takes long and finished runs do not need it.
+            from fedbus.tools.cli.watching.stall_diagnosis import present_obstacles, status_with
+
+            obstacles = await present_obstacles(bus, run)
+            rows["status"] = status_with(summary.status, obstacles)
     table = Table(box=None, pad_edge=False, show_header=False, title=run, title_justify="left")
     table.add_column(style="dim")
     table.add_column(overflow="fold")
@@ -85,16 +91,16 @@ def run_show(
     console.print(table)
 
 
-def _rows(summary: ListedRun) -> dict[str, str]:
+async def _rows(bus: EventBus, summary: ListedRun) -> dict[str, str]:
     has = summary.has
-    rows = _status_rows(summary) | _score_rows(summary) | _setting_rows(summary.started)
+    rows = _status_rows(summary) | _score_rows(summary) | await _setting_rows(bus, summary.started)
     if has.masks:
-        rows |= asyncio.run(_privacy_rows(summary.started.run))
+        rows |= await _privacy_rows(bus, summary.started.run)
     rows |= further_settings(summary.started.config, has_training=has.training_steps)
     if has.named_users:
         rows = _for_sites(summary, rows)
     if has.places:
-        rows = asyncio.run(_for_visitors(summary, rows))
+        rows = await _for_visitors(bus, summary, rows)
     if not has.interim_models:
         rows = _for_fit(summary, rows)
     if not has.training_steps:
@@ -146,13 +152,13 @@ def _why_result(summary: ListedRun, result: RunResult) -> str:
     return "chosen on the validation split" if summary.best.halves else "the best that was trained"
 
 
-def _setting_rows(started: RunStarted) -> dict[str, str]:
+async def _setting_rows(bus: EventBus, started: RunStarted) -> dict[str, str]:
     config = started.config
-    rows = {"users": f"{asyncio.run(_users_row(started))}, {config.fraction:.0%} per round"}
+    rows = {"users": f"{await _users_row(bus, started)}, {config.fraction:.0%} per round"}
     if started.partition:
         rows["partition"] = started.partition
     rows |= _closing(config)
-    rows["labels"] = asyncio.run(_labels_row(started))
+    rows["labels"] = await _labels_row(bus, started)
     rows["strategy"] = config.strategy
     # Without a batch size, each training step takes one image and its augmented copies.
     steps = config.steps
@@ -161,16 +167,6 @@ def _setting_rows(started: RunStarted) -> dict[str, str]:
     rows["training"] = f"{epochs}, learning rate {config.training.learning_rate:g}, {batch}, {config.encoding}"
     rows["seed"] = str(config.seed)
     return rows
-
-
-async def _diagnosed_status(summary: ListedRun) -> tuple[str, list[Obstacle]]:
-    """Return the status of an open run, and its obstacles."""
-    # Import it here, because it takes long and finished runs do not need it.
-    from fedbus.tools.cli.watching.stall_diagnosis import present_obstacles, status_with
-
-    async with reached("cli") as bus:
-        obstacles = await present_obstacles(bus, summary.started.run)
-    return status_with(summary.status, obstacles), obstacles
 
 
 def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
@@ -202,7 +198,7 @@ def _for_fit(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     return {name: value for name, value in rows.items() if name not in unused}
 
 
-async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+async def _for_visitors(bus: EventBus, summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Adapt the rows to a run with visitors, whose rounds have no deadline, and add what the visitors report."""
     # Import them here, because they take long and other runs do not need them.
     from fedbus.tools.analysis.report.build import visitors_report
@@ -211,8 +207,7 @@ async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
     from fedbus.tools.views.run import RunView
 
     config = summary.started.config
-    async with reached("cli") as bus:
-        events = await events_so_far(bus, summary.started.run)
+    events = await events_so_far(bus, summary.started.run)
     view = RunView.of(events)
     if config.is_endless:
         rows["models"] = str(summary.models)
@@ -239,12 +234,10 @@ def _pseudonyms_row(run: str, visitors: dict[str, list[int]]) -> str:
     return "\n".join(lines)
 
 
-async def _labels_row(started: RunStarted) -> str:
+async def _labels_row(bus: EventBus, started: RunStarted) -> str:
     """Name the source of the labels. A labeller of the user's own replaces the one in the run's settings."""
-    async with reached("cli") as bus:
-        stored = await bus.newest(events_of_type(ImagesLabelled.TYPE, started.run))
-    labelled = stored.event.data if stored else None
-    if isinstance(labelled, ImagesLabelled) and (name := own_labeller_of(labelled)):
+    labelled = await newest_data(bus, ImagesLabelled, run=started.run)
+    if labelled and (name := own_labeller_of(labelled)):
         return f"your labeller {name}"
     labelling = started.config.labelling
     if labelling.provider == "truth" and labelling.error_rate:
@@ -252,10 +245,9 @@ async def _labels_row(started: RunStarted) -> str:
     return labelling.provider
 
 
-async def _users_row(started: RunStarted) -> str:
+async def _users_row(bus: EventBus, started: RunStarted) -> str:
     """Count the simulated users, and those at edges."""
-    async with reached("cli") as bus:
-        at_edges = await users_at_edges(bus, started)
+    at_edges = await users_at_edges(bus, started)
     simulated = started.config.users - at_edges
     parts = [f"{simulated} with {examples_per_user(started)}"] if simulated else []
     if at_edges:
@@ -263,14 +255,13 @@ async def _users_row(started: RunStarted) -> str:
     return " and ".join(parts)
 
 
-async def _privacy_rows(run: str) -> dict[str, str]:
+async def _privacy_rows(bus: EventBus, run: str) -> dict[str, str]:
     """Return the run's privacy figures, what they promise, and the key of each helper."""
     # Import them here, because they take long and plain runs do not need them.
     from fedbus.tools.views.privacy import privacy_of
     from fedbus.tools.views.run import RunView
 
-    async with reached("cli") as bus:
-        privacy = privacy_of(RunView.of(await events_so_far(bus, run)))
+    privacy = privacy_of(RunView.of(await events_so_far(bus, run)))
     assert privacy is not None
     helpers = {f"helper {name}": key or "has not joined" for name, key in privacy.helpers.items()}
     return {"privacy": privacy.line, "promise": " ".join(privacy.notes), **helpers}

@@ -28,11 +28,11 @@ from fedbus.tools.run_control.deletion.removal import (
     check_deletion,
     check_withdrawal,
     delete_run,
-    open_runs,
     runs_with_data_of,
     withdraw_site,
 )
 from fedbus.tools.run_control.lineage import RunHistory, read_lineage
+from fedbus.tools.run_control.run_lookup import open_runs
 from fedbus.tools.run_control.site_lookup import site_states
 
 Yes = Annotated[bool, typer.Option("--yes", help="Do not ask before deleting.")]
@@ -88,7 +88,7 @@ async def _describe_withdrawal(site: str) -> None:
     async with connected("withdraw") as bus:
         await check_withdrawal(bus, site)
         runs = await runs_with_data_of(bus, site)
-        cancelled = (await open_runs(bus)).intersection(runs)
+        cancelled = (await open_runs(bus)).keys() & runs
     typer.echo(f"This revokes {site}, and deletes its summaries.")
     if runs:
         typer.echo(f"It deletes its updates, states and scores in: {', '.join(runs)}")

@@ -21,7 +21,7 @@ from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.settings import ProcessSettings, variable
 from fedbus.bus.process.file_names import to_file_name
 from fedbus.bus.process.logs import configure
-from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
+from fedbus.bus.process.tasks import until_signal
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.tools.cli.shared.gateway_address import Gateway, find_gateway
 
@@ -73,7 +73,7 @@ def helper(
     stored = HelperFolder(folder, valid_token(name))
     with stored.locked():
         log.info("clients pin this helper with %s; its keys are in %s", stored.pin, stored.path)
-        asyncio.run(_serve(Helper(find, stored)))
+        asyncio.run(until_signal(Helper(find, stored).serve()))
     log.info("stopped")
 
 
@@ -89,10 +89,3 @@ def _address(gateway: str, token: str, name: str) -> Address:
         if stored is not None and (not gateway or url == stored.gateway_url):
             token = stored.helper_token
     return Address(url, token, ClientSettings().ca)
-
-
-async def _serve(helper: Helper) -> None:
-    """Run the helper until a signal, such as Ctrl-C, stops it."""
-    stop = asyncio.Event()
-    with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
-        await run_until(stop, helper.serve())

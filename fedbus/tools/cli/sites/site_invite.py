@@ -17,8 +17,7 @@ from fedbus.tools.cli.shared.bus_commands import connected
 from fedbus.tools.cli.shared.console import errors
 from fedbus.tools.cli.sites import edge_site
 from fedbus.tools.cli.sites.invitation import install_instructions
-from fedbus.tools.cli.sites.site_revoke import revoke_tokens
-from fedbus.tools.run_control.accountability import store_token
+from fedbus.tools.run_control.accountability import revoke_tokens, store_token
 
 
 @asynchronous

@@ -8,13 +8,11 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.bus.client import Bus
 from fedbus.bus.schemas.invitations import invited_sites
-from fedbus.bus.schemas.tokens import TokenRecord
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import connected
 from fedbus.tools.cli.shared.console import console
-from fedbus.tools.run_control.accountability import revoke_token
+from fedbus.tools.run_control.accountability import revoke_tokens
 
 
 @asynchronous
@@ -26,10 +24,3 @@ async def revoke(name: Annotated[str, typer.Argument(help="Name of the site.")])
             raise WrongUsageError(f"there is no site {name!r}", hint="fedbus site list")
         await revoke_tokens(bus, name, records)
     console.print(f"{name} is revoked; to let it in again: fedbus site invite {name}")
-
-
-async def revoke_tokens(bus: Bus, site: str, records: list[TokenRecord]) -> None:
-    """Revoke the site's tokens among ``records``. Callers read these once, because each record takes a request."""
-    for record in records:
-        if record.site == site and record.revoked is None:
-            await revoke_token(bus, record.id)

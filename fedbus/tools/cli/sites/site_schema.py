@@ -22,7 +22,7 @@ from fedbus.data.wording import listed, number_of, one_line, quoted, some_of
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.token_options import for_researchers
-from fedbus.tools.run_control.site_lookup import awaited_approvals, invited_names, site_states
+from fedbus.tools.run_control.site_lookup import awaited_approvals, invited_names, sent_summaries, site_states
 
 _SCHEMAS = Output("schema")
 if TYPE_CHECKING:
@@ -167,8 +167,7 @@ async def _offers_of_sites(sites: list[str] | None) -> _Offers:
             invited = await invited_names(bus, sites)
             states = [state for state in states if state.site in invited]
         # An earlier summary still counts while a newer one is withheld, unless the site has declined.
-        offering = [state for state in states if state.withheld != "declined"]
-        summaries = {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
+        summaries = await sent_summaries(states, bus.objects)
     _print_withheld(states)
     return _Offers(summaries, states)
 

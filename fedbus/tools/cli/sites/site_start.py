@@ -6,10 +6,9 @@ import asyncio
 import logging
 import re
 import tomllib
-from collections.abc import Coroutine, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlsplit
 
 import typer
@@ -24,7 +23,7 @@ from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.disks import lacks_space
 from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import escaped, escaped_json
-from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
+from fedbus.bus.process.tasks import until_signal
 from fedbus.bus.schemas.tokens import id_of
 from fedbus.tools.cli.shared.console import errors
 from fedbus.tools.sites.budget import Ledger, RowBudget
@@ -66,12 +65,12 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
         try:
             watch = DataWatch(setup, out, first_summary)
             site = serve_site(address, setup, out, open_learner, data=watch, protections=protections, asks=ask)
-            asyncio.run(_until_signal(site))
+            asyncio.run(until_signal(site))
             return
         except Exception as error:
             if not (isinstance(error, DiskFullError) or lacks_space(error)):
                 raise
-        is_stopped = asyncio.run(_until_signal(wait_for_space(out)))
+        is_stopped = asyncio.run(until_signal(wait_for_space(out)))
         if is_stopped:
             return
 
@@ -172,11 +171,3 @@ def print_logs() -> None:
     handler.setFormatter(_Lines("%(asctime)s  %(message)s", "%H:%M:%S"))
     logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
     logging.getLogger("fedbus.tools.sites").setLevel(logging.INFO)
-
-
-async def _until_signal(work: Coroutine[Any, Any, None]) -> bool:
-    """Do the work, and return whether a signal has stopped it."""
-    stop = asyncio.Event()
-    with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
-        await run_until(stop, work)
-    return stop.is_set()

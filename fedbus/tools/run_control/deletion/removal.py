@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from fedbus.agents.core.schemas.events import RunDeleted, RunFinished, RunStarted, SiteWithdrawn
+from fedbus.agents.core.schemas.events import RunDeleted, RunStarted, SiteWithdrawn
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.broker.erasure import check_erasable
 from fedbus.bus.client import Bus
@@ -22,12 +22,19 @@ from fedbus.bus.objects.eraser import Eraser
 from fedbus.bus.schemas.subjects import EVENT_STREAM, filter_of
 from fedbus.bus.schemas.tokens import POLL_S
 from fedbus.bus.stream.dead_letters import erase_dead_letters
-from fedbus.tools.run_control.accountability import record_deletion, record_withdrawal, revoke_token
+from fedbus.tools.run_control.accountability import record_deletion, record_withdrawal, revoke_tokens
 from fedbus.tools.run_control.deletion.fates import EVENTS_OF_SITES, Fates, described_site
 from fedbus.tools.run_control.deletion.strays import Strays
 from fedbus.tools.run_control.lineage import read_lineage
 from fedbus.tools.run_control.run_commands import cancel_run
-from fedbus.tools.run_control.run_lookup import RunStartLostError, end_of, events_so_far, find_run, is_deleted
+from fedbus.tools.run_control.run_lookup import (
+    RunStartLostError,
+    end_of,
+    events_so_far,
+    find_run,
+    is_deleted,
+    open_runs,
+)
 from fedbus.tools.run_control.site_lookup import site_states
 
 SHUT_OUT_S = 2 * POLL_S
@@ -49,12 +56,6 @@ class Erased:
     objects: int
     is_replicated: bool
     postponed: int = 0
-
-
-async def open_runs(bus: Bus) -> set[str]:
-    """Return the runs that have not ended."""
-    started = {stored.event.data.run for stored in await events_so_far(bus, "*", RunStarted)}
-    return started - {stored.event.data.run for stored in await events_so_far(bus, "*", RunFinished)}
 
 
 async def runs_with_data_of(bus: Bus, site: str) -> list[str]:
@@ -106,9 +107,7 @@ async def _shut_out(bus: Bus, site: str) -> None:
     """Revoke the site's tokens, and wait until every gateway has learned that."""
     now = datetime.now(UTC)
     records = [record for record in await bus.tokens.all() if record.site == site]
-    for record in records:
-        if record.revoked is None:
-            await revoke_token(bus, record.id)
+    await revoke_tokens(bus, site, records)
     revoked_for = now - max(record.revoked or now for record in records)
     if revoked_for.total_seconds() < SHUT_OUT_S:
         await asyncio.sleep(SHUT_OUT_S)
