@@ -12,7 +12,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, RunStarted, UserJoined
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import EventBus, stored_events
+from fedbus.bus.interface import EventBus, find_data, stored_events
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.tools.run_control.lineage import withdrawn_sites_in
 from fedbus.tools.views.doubts import doubts_of_labels, model_doubts
@@ -24,10 +24,7 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int, *, is_ind
 
     ``is_independent`` is that of the model's ``RunResult``.
     """
-    stored = await bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number)))
-    evaluation = None
-    if stored and isinstance(stored.event.data, ModelEvaluated):
-        evaluation = stored.event.data
+    evaluation = await find_data(bus, ModelEvaluated, run=started.run, round=number)
     details = None
     if evaluation and evaluation.details:
         # The results by class may have expired in the object store. The other doubts do not need them.
@@ -57,9 +54,9 @@ async def _label_counts(bus: EventBus, run: str) -> tuple[Counter[int], int]:
 
 
 async def _site_view(bus: EventBus, run: str, site: str) -> RealUserView:
-    """Return the view of a site with what it reported about its data when it joined the run."""
+    """Return the view of a site after all its ``user.joined``. Any of them can report doubts about its data."""
     view = RealUserView(site)
-    stored = await bus.find(filter_of(UserJoined, run=run, user=site))
-    if stored and isinstance(stored.event.data, UserJoined):
-        view.fold(stored.event.data)
+    async for stored in stored_events(bus, filter_of(UserJoined, run=run, user=site)):
+        if isinstance(stored.event.data, UserJoined):
+            view.fold(stored.event.data)
     return view
