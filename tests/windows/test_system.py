@@ -37,8 +37,8 @@ async def test_the_modules_of_the_whole_fedbus_name_wsl_too(windows: Windows) ->
 
 
 def test_the_smallest_install_keeps_the_limit_of_its_size(windows: Windows) -> None:
-    # Other tests leave compiled modules in this environment.
-    installed = (path for path in windows.venv.rglob("*") if "__pycache__" not in path.parts)
+    # Other tests leave compiled modules in this environment, and the downloaded wheel lies beside Lib.
+    installed = (path for path in windows.venv.glob("Lib/**/*") if "__pycache__" not in path.parts)
     size = sum(path.stat().st_size for path in installed if path.is_file())
     assert size / 1e6 <= OWN_CODE_MB
 
