@@ -31,7 +31,6 @@ from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import filter_of
-from fedbus.bus.schemas.values import NAME_PATTERN
 from fedbus.visitors.pseudonyms import pseudonyms_of
 
 MAX_KEPT = 64
@@ -60,7 +59,7 @@ class ReceiptPath:
         """Serve one request."""
         run = request.path_params["run"]
         number = request.path_params["round"]
-        started = await self._driver.documents.start_of(run) if NAME_PATTERN.fullmatch(run) else None
+        started = await self._driver.documents.start_of(run)
         if started is None or not started.config.population.takes_places:
             return PlainTextResponse("there is no such run with visitors [run_unknown]\n", 404)
         pseudonyms = pseudonyms_of(request, self._driver)

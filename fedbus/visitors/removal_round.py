@@ -52,9 +52,7 @@ class RoundWithRemovals(AnswerRound):
 
     def _end_early(self) -> Payload:
         """Close the round if it has enough updates. Otherwise drop it, with a code after which the run goes on."""
-        # The helpers unmask no sum of fewer than ``min_users`` updates, because it would reveal too much about each.
-        fewest = self.helper_replies.spec.min_users if self.helper_replies else 1
-        if len(self.counted) >= fewest:
+        if len(self.counted) >= self._fewest:
             return self._close("operator")
         lack = "too few visitors for a masked sum" if self.counted else "no visitor yet"
         reason = f"the operator takes labels out, and the round has {lack}"

@@ -261,23 +261,21 @@ class FixedPointSum:
         scratch = self._scratch[indices.start]
         try:
             for index in indices:
-                largest_in_part = self._add_part(*measured_part(parts, index), weight, sign=1, scratch=scratch)
+                part, largest_in_part = measured_part(parts, index)
+                self._add_part(part, largest_in_part, weight, sign=1, scratch=scratch)
                 largest = max(largest, largest_in_part)
         except Exception as error:
             return _ThreadResult(indices, index, largest, error)
         return _ThreadResult(indices, indices.stop, largest, None)
 
-    def _add_part(
-        self, part: UpdatePart, largest: float, weight: int, sign: int, scratch: NDArray[np.float64]
-    ) -> float:
-        """Add a part, or subtract it if ``sign`` is -1, and return ``largest``, the largest magnitude of its values.
+    def _add_part(self, part: UpdatePart, largest: float, weight: int, sign: int, scratch: NDArray[np.float64]) -> None:
+        """Add a part, or subtract it if ``sign`` is -1. ``largest`` is the largest magnitude of its values.
 
         A part that could overflow the sum is neither added nor subtracted, because its update will be rejected.
         """
         where, values = part
         if self._magnitude + self._magnitude_of(largest, weight) < _SUM_LIMIT:
             self._accumulate(where, values, sign * weight, largest, scratch)
-        return largest
 
     def _accumulate(
         self,

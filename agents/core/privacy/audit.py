@@ -31,7 +31,7 @@ from fedbus.agents.core.privacy.reconstruction import (
 )
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.schemas.values import Frozen
-from fedbus.data.wording import number_of
+from fedbus.data.wording import first_of, number_of
 
 MAX_SHOWN_IMAGES = 5
 """Most images of a user that an audit shows."""
@@ -283,9 +283,7 @@ def _labels_verdict(evidence: Evidence, raised: Sequence[int] | None) -> str:
     """Describe how well the classes with a ``raised`` bias match the user's true ones."""
     if not raised:
         return ""
-    names = ", ".join(evidence.manifest.model.classes[index] for index in raised[:MAX_NAMED_CLASSES])
-    if len(raised) > MAX_NAMED_CLASSES:
-        names += ", …"
+    names = first_of([evidence.manifest.model.classes[index] for index in raised], MAX_NAMED_CLASSES)
     right = len({*raised} & {*evidence.labels})
     classes = len({*evidence.labels})
     if right < len(raised):

@@ -154,11 +154,6 @@ class AsynchronousRound(RoundState):
         return self.timer.has_progress and len(self.counted) < self._fewest
 
     @property
-    def _fewest(self) -> int:
-        """The fewest updates with which the round can close."""
-        return 1 if self.helper_replies is None else self.helper_replies.spec.min_users
-
-    @property
     def _last_counted(self) -> int:
         return max((pending.sequence for pending in self.counted.values()), default=0)
 

@@ -50,8 +50,6 @@ class BusyUsers:
                     (sequence, user, number) for sequence, user, number in self._ended if sequence > data.through
                 ]
                 self._at_close = dict(self._tasks)
-            case _:
-                pass
 
     def at(self, number: int) -> Collection[str]:
         """Return the users who have an open task when round ``number`` is planned."""

@@ -12,11 +12,10 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.encodings import REPORT_LENGTH, Buffer, UpdateSizeError, encoded_size
 from fedbus.agents.core.learning.integer_sums import Integers
 from fedbus.agents.core.privacy.accounting import terms_of
-from fedbus.agents.core.rounds.round_sum import RoundSum, SumInputs
+from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.server_update import NewModel
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.unmasking import UnusableSumError, check_inputs_of_helpers, helper_sums_of, without_masks
-from fedbus.agents.core.rounds.update_scaling import NormLimit
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM, RoundPrivacy
 from fedbus.bus.schemas.values import Ref
 
@@ -24,17 +23,9 @@ from fedbus.bus.schemas.values import Ref
 class IntegerSum(RoundSum, ABC):
     """The total of a round, modulo 2**64. No update has a weight, because its sums grow with its examples."""
 
-    def __init__(self, inputs: SumInputs) -> None:
-        super().__init__(inputs)
-        self._is_masked = inputs.is_masked
-
     @cached_property
     def _total(self) -> NDArray[np.uint64]:
         return np.zeros(encoded_size(self._config.encoding, self._planned.values) // 8, np.uint64)
-
-    def _new_limit(self) -> NormLimit:
-        """Return a limit that clips nothing, because the statistics must stay exact."""
-        return NormLimit(self._state)
 
     @property
     def can_merge(self) -> bool:

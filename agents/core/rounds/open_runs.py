@@ -54,5 +54,3 @@ class OpenRuns:
                 self._ended = 0
                 if self.due is not None and self.due.sequence <= data.sequence:
                     self.due = None
-            case _:
-                pass

@@ -87,5 +87,3 @@ class RoundProgress:
                 self.evaluated = True
             case EvaluationFailed():
                 self.evaluation_failed = self.evaluation_failed or data
-            case _:
-                pass

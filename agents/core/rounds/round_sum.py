@@ -79,6 +79,7 @@ class RoundSum:
         self._config = inputs.started.config
         self._state = inputs.state
         self._strategy = inputs.strategy
+        self._is_masked = inputs.is_masked
         self._accumulator: Accumulator | None = None
         self.added: dict[int, float | None] = {}
         self.limit = self._new_limit()
@@ -244,6 +245,9 @@ class RoundSum:
     def _new_limit(self) -> NormLimit:
         """Return the run's clipping rule. Only a strategy with ``CLIPS`` supports a limit relative to the median."""
         config = self._config
+        if config.sends_sums or self._is_masked:
+            # Sums over examples must stay exact, and clients clip an update themselves before they mask it.
+            return NormLimit(self._state)
         if config.attack is not None and config.attack.changes_updates:
             # A simulated attack replaces updates later, and clips the forged ones itself. So nothing is clipped here.
             return NormLimit(self._state)

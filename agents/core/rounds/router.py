@@ -94,8 +94,6 @@ class RoundRouter:
                 return self._fold_rejection(stored, data)
             case RoundClosed() | RoundFailed():
                 self._end(data)
-            case _:
-                pass
         return (data.round,)
 
     def waiting(self) -> tuple[Stored, ...]:

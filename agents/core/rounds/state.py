@@ -333,6 +333,11 @@ class RoundState:
         impossible = sum(rejection.code == "magnitude" for rejection in self.rejections.by_sequence.values())
         return min(impossible, self.planned.users // FOR_EACH_HOSTILE)
 
+    @property
+    def _fewest(self) -> int:
+        """The fewest updates that give a model. Helpers unmask no smaller sum, which would reveal too much of each."""
+        return 1 if self.helper_replies is None else self.helper_replies.spec.min_users
+
     def _latest_time(self, now: datetime) -> datetime:
         """Return the later of the local and the broker's time. A clock that is behind must not keep the round open."""
         return max(now, self.last_time or now)

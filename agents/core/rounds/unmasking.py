@@ -17,7 +17,6 @@ from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, largest_sum,
 from fedbus.agents.core.rounds.round_sum import RoundSum
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate
-from fedbus.agents.core.rounds.update_scaling import NormLimit
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.strategies.accumulators import RunningMean
@@ -141,10 +140,6 @@ class MaskedRoundSum(RoundSum):
     @cached_property
     def _masked(self) -> MaskedSum:
         return MaskedSum(self._started, self._planned)
-
-    def _new_limit(self) -> NormLimit:
-        """Give the base class a limit that clips nothing, because the clients clip their updates before masking."""
-        return NormLimit(self._state)
 
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
         """Add a masked update, unless it was added before."""

@@ -63,8 +63,6 @@ class UserStates:
                     if sequence <= data.through and number == data.round:
                         self._states[user] = state
                 self._submitted = {}
-            case _:
-                pass
 
     def of(self, user: str) -> Ref | None:
         """Return the state that the user's next task begins with, or None before the first one."""

@@ -90,4 +90,4 @@ class TaskSpec(LocalMethods):
     @property
     def keeps_user_state(self) -> bool:
         """Whether an upload also contains the user's state, which is a control variate or a personal model."""
-        return self.has_control or bool(self.personal) or self.ditto > 0
+        return self.has_control or self.has_personal_models
