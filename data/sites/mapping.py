@@ -75,12 +75,8 @@ class _Map:
 
     def _table(self, table: Table) -> Table:
         """Map a table, and rename the columns in its metadata too. Replaced values lose their declared class names."""
-
-        def renamed(name: str) -> str:
-            return self.names.get(name, name)
-
         columns = dict(table.columns)
-        value_labels = {name: labels for name, labels in table.value_labels.items() if name in columns}
+        value_labels = dict(table.value_labels)
         for name in self.values.keys() & columns.keys():
             columns[name] = self._column(table, name)
             if name in value_labels:
@@ -88,14 +84,8 @@ class _Map:
                 # If the rules have replaced all labels, the column is like one of a CSV file.
                 if any(map(labels.find, set(columns[name].tolist()))):
                     value_labels[name] = labels
-        return replace(
-            table.with_columns({renamed(name): cells for name, cells in columns.items()}),
-            classes={renamed(name): classes for name, classes in table.classes.items() if name not in self.values},
-            value_labels={renamed(name): labels for name, labels in value_labels.items()},
-            nameless=frozenset(map(renamed, table.nameless)),
-            nominal=frozenset(map(renamed, table.nominal)),
-            label=table.label and renamed(table.label),
-        )
+        classes = {name: classes for name, classes in table.classes.items() if name not in self.values}
+        return replace(table.with_columns(columns), classes=classes, value_labels=value_labels).renamed(self.names)
 
 
 def mapped(source: SiteSource, rules: Sequence[str], allowed: Collection[str], *, by_names: bool = False) -> SiteSource:

@@ -306,16 +306,19 @@ class Table:
             if not wanted and self.numbered:
                 wanted = missing.get(f"column{number}")
             renamed[name] = wanted or name
-        if len(set(renamed.values())) < len(renamed):
-            return self
+        return self.renamed(renamed) if len(set(renamed.values())) == len(renamed) else self
+
+    def renamed(self, names: Mapping[str, str]) -> Table:
+        """Return the table with new names for some columns. Drop the metadata of removed columns."""
+        new = {name: names.get(name, name) for name in self.columns}
         return replace(
-            self.with_columns({renamed[name]: column for name, column in self.columns.items()}),
-            nameless=frozenset(renamed[name] for name in self.nameless),
-            classes={renamed[name]: classes for name, classes in self.classes.items()},
-            value_labels={renamed[name]: labels for name, labels in self.value_labels.items() if name in renamed},
-            nominal=frozenset(renamed[name] for name in self.nominal if name in renamed),
-            label=renamed.get(self.label or ""),
-            user=renamed.get(self.user or ""),
+            self.with_columns({new[name]: column for name, column in self.columns.items()}),
+            nameless=frozenset(new[name] for name in self.nameless if name in new),
+            classes={new[name]: classes for name, classes in self.classes.items() if name in new},
+            value_labels={new[name]: labels for name, labels in self.value_labels.items() if name in new},
+            nominal=frozenset(new[name] for name in self.nominal if name in new),
+            label=new.get(self.label or ""),
+            user=new.get(self.user or ""),
         )
 
     def with_columns(self, columns: Mapping[str, NDArray[Any]]) -> Table:
