@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -18,13 +17,14 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
+from fedbus.artifacts.manifest_migration import upgraded_base
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.encodings import read_utf_8
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, as_size
-from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
+from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, image_steps
 
 RESIZING_KEY = "resizing"
 """Key of the model's `Resizing` in `ArtifactManifest.base`.
@@ -71,31 +71,6 @@ def read_model_input(directory: Path) -> ModelInput:
     )
 
 
-def image_steps(
-    settings: Mapping[str, Any], config: Mapping[str, Any], channels: int
-) -> tuple[ImageSteps, tuple[int, int] | None]:
-    """Return what the image processor of a Hugging Face model does, and the height and width of its result.
-
-    The size is `None` if neither `preprocessor_config.json` (`settings`) nor `config.json` (`config`) has one.
-
-    Raises PreparationError if fedbus cannot prepare images like this processor.
-    """
-    size = config.get("image_size")
-    model_size: tuple[int, int] | None = (size, size) if isinstance(size, int) else None
-    if isinstance(size, list | tuple) and len(size) == 2:
-        model_size = (size[0], size[1])
-    if "pretrained_cfg" in config:
-        steps = steps_of({**config, "image_processor_type": TIMM_PROCESSOR}, channels=channels)
-    elif settings:
-        steps = steps_of(settings, config.get("model_type", ""), channels=channels, model_size=model_size)
-    else:
-        # The model has no image processor, so assume pixels from -1 to 1. `pixels_warning` reports this guess.
-        half = [0.5] * channels
-        steps = steps_of({"size": model_size, "image_mean": half, "image_std": half}, channels=channels)
-        return steps, model_size
-    return steps, steps.size or model_size
-
-
 def pixels_warning(manifest: ArtifactManifest) -> str:
     """Return a warning if the artifacts are from a Hugging Face model without an image processor, else ""."""
     config = manifest.base.get("config")
@@ -120,12 +95,12 @@ def input_of(manifest: ArtifactManifest) -> ModelInput:
     image = ImageFormat(size=manifest.images.image_size, channels=_channels(manifest.images.channels))
     recorded = manifest.base.get(GREY_RANGE_KEY)
     grey_range = GreyRange.model_validate(recorded) if recorded else None
-    return ModelInput(image, _resizing(manifest, image), manifest.model.classes, grey_range)
+    return ModelInput(image, _resizing(manifest), manifest.model.classes, grey_range)
 
 
 def as_trained(manifest: ArtifactManifest, resizing: Resizing | None, grey_range: GreyRange | None) -> ArtifactManifest:
     """Return the manifest with the ways in which a run's images were prepared, where these are known."""
-    base = dict(manifest.base)
+    base = upgraded_base(manifest.base, manifest.model)
     if resizing:
         base[RESIZING_KEY] = describe_resizing(resizing)
     if grey_range:
@@ -139,26 +114,12 @@ def describe_resizing(resizing: Resizing) -> dict[str, Any]:
     return {"whole": None, **described}
 
 
-def _resizing(manifest: ArtifactManifest, image: ImageFormat) -> Resizing:
-    """Return how images are resized for the model of these artifacts.
-
-    Artifacts of early versions do not record that. It then follows from their processor's settings, if these give the
-    model's image size. Otherwise, the whole image is resized to that size.
-    """
-    recorded = manifest.base.get(RESIZING_KEY)
-    processor = manifest.base.get("processor")
-    if recorded is not None:
-        try:
-            return _RESIZING_ADAPTER.validate_python(recorded)
-        except ValidationError as error:
-            raise ManifestError(f"the manifest has an invalid {RESIZING_KEY}: {describe_error(error)}") from None
-    if isinstance(processor, dict):
-        config = manifest.base.get("config")
-        with suppress(PreparationError):
-            steps, size = image_steps(processor, config if isinstance(config, dict) else {}, image.channels)
-            if size == (image.height, image.width):
-                return steps.resizing
-    return Resizing()
+def _resizing(manifest: ArtifactManifest) -> Resizing:
+    """Return how images are resized for the model of these artifacts. By default, the whole image gets its size."""
+    try:
+        return _RESIZING_ADAPTER.validate_python(upgraded_base(manifest.base, manifest.model).get(RESIZING_KEY, {}))
+    except ValidationError as error:
+        raise ManifestError(f"the manifest has an invalid {RESIZING_KEY}: {describe_error(error)}") from None
 
 
 def classes_in(config: Mapping[str, Any], directory: Path) -> tuple[str, ...]:

@@ -128,6 +128,29 @@ class ImageSteps:
     swaps_channels: bool = False
 
 
+def image_steps(settings: Settings, config: Settings, channels: int) -> tuple[ImageSteps, Sides | None]:
+    """Return what the image processor of a Hugging Face model does, and the height and width of its result.
+
+    The size is `None` if neither `preprocessor_config.json` (`settings`) nor `config.json` (`config`) has one.
+
+    Raises PreparationError if fedbus cannot prepare images like this processor.
+    """
+    size = config.get("image_size")
+    model_size: Sides | None = (size, size) if isinstance(size, int) else None
+    if isinstance(size, list | tuple) and len(size) == 2:
+        model_size = (size[0], size[1])
+    if "pretrained_cfg" in config:
+        steps = steps_of({**config, "image_processor_type": TIMM_PROCESSOR}, channels=channels)
+    elif settings:
+        steps = steps_of(settings, config.get("model_type", ""), channels=channels, model_size=model_size)
+    else:
+        # The model has no image processor, so assume pixels from -1 to 1. `pixels_warning` reports this guess.
+        half = [0.5] * channels
+        steps = steps_of({"size": model_size, "image_mean": half, "image_std": half}, channels=channels)
+        return steps, model_size
+    return steps, steps.size or model_size
+
+
 def steps_of(
     settings: Settings, model_type: str = "", *, channels: int = 3, model_size: Sides | None = None
 ) -> ImageSteps:

@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.model_input import RESIZING_KEY, input_of
+from fedbus.artifacts.manifest_migration import upgraded_base
+from fedbus.artifacts.model_input import input_of
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing
 from fedbus.data.image_processors import PLAIN_PROCESSOR, steps_of
@@ -20,12 +21,12 @@ def processor_settings(manifest: ArtifactManifest) -> dict[str, Any]:
     """Return the settings of an image processor that prepares images as in the training.
 
     These are the ``plain_settings``, unless the training has followed a special rule of the pretrained model's own
-    processor. Early versions of fedbus ignored some of these rules.
+    processor.
     """
     resizing = input_of(manifest).resizing
     plain = plain_settings(manifest)
     size = {"height": manifest.images.height, "width": manifest.images.width}
-    original = manifest.base.get("processor")
+    original = upgraded_base(manifest.base, manifest.model).get("processor")
     if not original or not isinstance(original, dict):
         return plain
     for settings in (original, {**original, "size": size, "crop_size": size}):
@@ -65,10 +66,7 @@ def _if_faithful(settings: Mapping[str, Any], manifest: ArtifactManifest, resizi
         return None
     resizes_alike = steps.size == (facts.height, facts.width) and steps.resizing == resizing
     normalises_alike = steps.mean == facts.mean and steps.std == facts.std
-    # Some processors reverse the colour channels. Early versions of fedbus trained without doing so. Their manifests
-    # are recognised by the missing record of the resizing.
-    ignored_swap = steps.swaps_channels and RESIZING_KEY not in manifest.base
-    if not resizes_alike or not normalises_alike or ignored_swap:
+    if not resizes_alike or not normalises_alike:
         return None
     # transformers may choose another class than old settings name, with other defaults. So name the class and the
     # resampling filter explicitly, and drop the obsolete key for the class.

@@ -43,7 +43,6 @@ CARD = "README.md"
 ADAPTER_CONFIG = "adapter_config.json"
 ADAPTER_WEIGHTS = "adapter_model.safetensors"
 _ARTIFACTS_HINT = "name the artifacts that this model was trained with: --artifacts FOLDER"
-_ONNX_HINT = "export the ONNX model: --format onnx --format raw"
 _PEFT_PREFIX = "base_model.model."
 # Parameter names of Vision Transformers in transformers 5, and their names in saved files, which all versions share.
 _HUB_NAMES = (
@@ -145,7 +144,7 @@ def whole_tensors(manifest: ArtifactManifest, weights: Weights) -> Weights:
     names = _saved_names(manifest, weights)
     missing = [saved_name for saved_name, name in names.items() if name not in tensors]
     if missing:
-        raise ModelExportError(f"from_pretrained would miss {some_of(missing)}", hint=_ONNX_HINT)
+        raise ModelExportError(f"from_pretrained would miss {some_of(missing)}", hint=OTHER_FORMATS_HINT)
     return {saved_name: tensors[name] for saved_name, name in names.items()}
 
 
@@ -154,7 +153,7 @@ def _check_has_class(manifest: ArtifactManifest) -> None:
     if manifest.model.architecture == SIGLIP_CLASSIFIER:
         raise ModelExportError(
             "this head takes SigLIP's image embedding, but transformers' classifier takes the mean of the patches",
-            hint=_ONNX_HINT,
+            hint=OTHER_FORMATS_HINT,
         )
 
 

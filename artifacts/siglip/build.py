@@ -38,14 +38,14 @@ from fedbus.artifacts.manifest import (
     StepSpec,
     TrainableTensor,
 )
-from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, image_steps
+from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.siglip.files import NeedsTorchError, SiglipFiles
 from fedbus.artifacts.sources.hub import fetch_licence
 from fedbus.artifacts.tensor_files import stored_tensors, write_tensors
 from fedbus.data.errors import PreparationError
-from fedbus.data.image_processors import FILE_NAME, ImageSteps
+from fedbus.data.image_processors import FILE_NAME, ImageSteps, image_steps
 
 _CLASSES = ("first", "second")
 """The classes of the head, until `write_other_head` replaces it."""

@@ -20,7 +20,7 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATIO
 from fedbus.artifacts.building.trained_parameters import head_parameters
 from fedbus.artifacts.class_settings import class_settings, head_classes
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_input import RESIZING_KEY, SIZE_HINT, describe_resizing, image_steps
+from fedbus.artifacts.model_input import RESIZING_KEY, SIZE_HINT, describe_resizing
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.class_order import classes_of, has_classes, sort_head
@@ -30,7 +30,7 @@ from fedbus.artifacts.transformers_internals import revision_of, use_plain_atten
 from fedbus.data.class_names import check_name_lengths
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import Resizing, as_size, sides
-from fedbus.data.image_processors import FILE_NAME
+from fedbus.data.image_processors import FILE_NAME, image_steps
 from fedbus.data.wording import some_of
 
 _CLASS_NAMES = ("id2label", "label2id", "label_names")

@@ -16,12 +16,13 @@ from torch.nn import functional
 from transformers.utils import cached_file
 
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, image_steps
+from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.declared_model import Images, Model
 from fedbus.artifacts.sources.hub import fetch_json, fetch_licence, loading
 from fedbus.data.image_format import Resizing
+from fedbus.data.image_processors import image_steps
 
 IMAGE_SIDE = 224
 """Height and width of the images that the model was trained on, in pixels."""

@@ -16,13 +16,13 @@ from transformers import AutoImageProcessor, ViTForImageClassification
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.image_prediction import InferenceModel
-from fedbus.artifacts.exported.image_processor import _size_settings
+from fedbus.artifacts.exported.image_processor import _size_settings, processor_settings
 from fedbus.artifacts.exported.image_program import PICTURE
 from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.pretrained import find_config, write_pretrained
 from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, input_of
+from fedbus.artifacts.model_input import RESIZING_KEY, as_trained, describe_resizing, input_of
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.image_classifier import load_base, replace_head
 from fedbus.artifacts.weights import read_weights
@@ -78,6 +78,14 @@ def test_the_exported_processor_and_program_prepare_images_as_the_training(
     processor = AutoImageProcessor.from_pretrained(tmp_path)
     found = processor(names["photo"], return_tensors="np")["pixel_values"][0]
     np.testing.assert_allclose(found, pixels[::-1] if steps.swaps_channels and not is_early else pixels, atol=2e-5)
+
+
+def test_the_resizing_of_a_run_does_not_make_early_artifacts_swap_the_channels() -> None:
+    settings = {"image_processor_type": "MobileViTImageProcessor", "size": 8, "crop_size": 8}
+    steps = steps_of(settings)
+    early = manifest_of(steps, processor=settings)
+    assert steps.swaps_channels
+    assert not steps_of(processor_settings(as_trained(early, steps.resizing, None))).swaps_channels
 
 
 def test_a_processor_without_settings_is_written_in_full(tmp_path: Path) -> None:
