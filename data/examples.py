@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.bus.schemas.values import MAX_CLASSES
-from fedbus.data.class_names import check_name_lengths, sorted_names
+from fedbus.data.class_names import check_name_lengths, labels_in, sorted_names
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, ExampleFormat, SkippedEntry, write_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.findings import Finding
@@ -145,9 +145,7 @@ def with_classes(parts: Sequence[Examples], classes: Sequence[str] | None = None
     Raises PreparationError if a label is not a class, if the tokens of a text are not exactly the classes, or if there
     are more than `MAX_CLASSES`. Raises ClassNamesError if a name is too long.
     """
-    labels: set[str] = set()
-    for part in parts:
-        labels |= {entry.label for entry in part.entries if entry.label is not None}
+    labels = {label for part in parts for label in labels_in(part.entries)}
     classes_of_parts = next((part.classes for part in parts if part.classes), None)
     class_names = classes or classes_of_parts or sorted_names(labels)
     if unknown := sorted(labels.difference(class_names)):

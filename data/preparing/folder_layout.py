@@ -143,7 +143,7 @@ def roles_for_classes(files: Sequence[Path], classes: Sequence[str]) -> Mapping[
         names = list(folder)
         if parts.get(folder) == TRAIN:
             # The part for training must not pass for a class of vehicles.
-            start = next((index for index, name in enumerate(names) if _is_training_part(name)), len(names))
+            start = next((index for index, name in enumerate(names) if _part_of_folder(name) == TRAIN), len(names))
             del names[start : start + 1]
         matches = [found[0] for found in map(lookup.find, names) if len(found) == 1]
         users = [name for name in names if _USER_NAME.fullmatch(name) and not lookup.find(name)]
@@ -152,10 +152,6 @@ def roles_for_classes(files: Sequence[Path], classes: Sequence[str]) -> Mapping[
         # A single such name, as in phone_photos, is an album.
         return {folder: Roles(role.label) for folder, role in roles.items()}
     return roles
-
-
-def _is_training_part(name: str) -> bool:
-    return _part_of_folder(name) == TRAIN
 
 
 def find_folder_layout(images: Mapping[Folders, int], *, classes_from: int | str | None = None) -> FolderLayout:

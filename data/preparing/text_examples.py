@@ -98,8 +98,6 @@ def without_labels(texts: LabelledTexts) -> Texts:
 
 def classified_parts(sources: Sequence[LabelledTexts], options: SourceOptions, note: Note) -> list[Examples]:
     """Return the tokens of each source's texts. The default length is enough for most texts of the first source."""
-    if not sources:
-        return []
     tokenizer = open_tokenizer(options.tokenizer)
     tokens = options.tokens or usual_length(sources[0].texts, tokenizer)
     parts = [texts_to_classify(source, tokenizer, tokens=tokens) for source in sources]

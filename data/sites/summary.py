@@ -39,6 +39,7 @@ from fedbus.data.tables.levels import is_continuous
 from fedbus.data.tables.marks import NONE
 from fedbus.data.tables.missing_codes import clear_codes_among
 from fedbus.data.tables.notation import Decimal, has_unit, numbers_in
+from fedbus.data.tables.single_cells import have_codes
 from fedbus.data.tables.spellings import plain_label
 from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.tables.useless_columns import has_sentences
@@ -272,11 +273,6 @@ def shared_codes(numbers: NDArray[np.float64], persons: Persons, min_count: int)
     """Return the clear codes for a missing value that at least `min_count` persons have. An array has none."""
     codes = clear_codes_among(numbers) if numbers.ndim == 1 else ()
     return [code for code in codes if persons.count(have_codes(numbers, [code])) >= min_count]
-
-
-def have_codes(numbers: NDArray[np.float64], codes: Sequence[float]) -> NDArray[np.bool]:
-    """Return which numbers are among the codes, also if they were stored as float32."""
-    return np.isin(numbers, [*codes, *np.array(codes, np.float32).tolist()])
 
 
 def lacks_centuries(cells: Cells) -> bool:

@@ -93,7 +93,7 @@ def are_among(
     is_listed = np.zeros(len(table), bool)
     numbers = [value for value in listed if not isinstance(value, str)]
     if numbers:
-        is_listed |= _are_codes(numbers_of("number", table.cells(name), notation), numbers)
+        is_listed |= have_codes(numbers_of("number", table.cells(name), notation), numbers)
     if listed:
         words = tuple(as_text(value) or "" for value in listed)
         # The limits of a schema's categories do not apply here.
@@ -124,7 +124,7 @@ def _read(column: Declared, source: Source, notation: Notation) -> ReadColumn:
             values = numbers_of("number", source, notation, column.unit)
     is_invalid = _in_any_position(np.isnan(values) & _are_filled(source))
     if isinstance(column, NumberColumn | ContinuousLabel) and column.gap_codes:
-        values = np.where(_are_codes(values, column.gap_codes), np.nan, values)
+        values = np.where(have_codes(values, column.gap_codes), np.nan, values)
     return ReadColumn(source, values, is_invalid)
 
 
@@ -145,7 +145,7 @@ def _flat(array: NDArray[Any]) -> NDArray[Any]:
     return array if array.ndim <= 2 else array.reshape(len(array), -1)
 
 
-def _are_codes(numbers: Floats, codes: Sequence[float]) -> Mask:
+def have_codes(numbers: Floats, codes: Sequence[float]) -> Mask:
     """Return which numbers are codes. A file with 32-bit numbers has -999.9 only in rounded form."""
     with np.errstate(over="ignore"):
         rounded = np.array(codes).astype(np.float32)

@@ -26,13 +26,13 @@ from fedbus.data.sites.personal.columns import kind_of_content
 from fedbus.data.sites.personal.examples import personal_columns
 from fedbus.data.sites.rare_values import without_outliers
 from fedbus.data.sites.region_columns import has_region_name
-from fedbus.data.sites.summary import have_codes, shared_codes
+from fedbus.data.sites.summary import shared_codes
 from fedbus.data.sites.units import has_other_scale
 from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.notation import unit_of
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, ContinuousLabel, NumberColumn
-from fedbus.data.tables.single_cells import Declared, Floats, ReadColumn
+from fedbus.data.tables.single_cells import Declared, Floats, ReadColumn, have_codes
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import MANY_ROWS
