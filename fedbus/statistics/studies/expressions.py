@@ -138,6 +138,12 @@ Expression = Annotated[
 ]
 
 
+def call(function: FunctionName, *operands: Expression | float) -> Call:
+    """Return a call, in which numbers become constants."""
+    nodes = (Constant(value=operand) if isinstance(operand, int | float) else operand for operand in operands)
+    return Call(function=function, operands=tuple(nodes))
+
+
 def operands_of(expression: Expression) -> tuple[Expression, ...]:
     """Return the expressions directly inside another one."""
     if isinstance(expression, Call):

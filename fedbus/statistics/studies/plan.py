@@ -173,6 +173,7 @@ class CalibrationEntry(_Entry):
     regression: Regression
 
 
+RegressionEntry = ModelEntry | SiteEffectsEntry | ValidationEntry | CalibrationEntry
 Entry = Annotated[
     FlowEntry | BaselineEntry | ModelEntry | SiteEffectsEntry | CurvesEntry | ValidationEntry | CalibrationEntry,
     Field(discriminator="kind"),

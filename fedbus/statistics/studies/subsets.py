@@ -13,9 +13,9 @@ from itertools import chain, groupby, islice, zip_longest
 from typing import Any, NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.agents.core.learning.small_cells import are_small
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.tables.spellings import folded
 from fedbus.statistics.studies.analysis import Analysis, Part
@@ -85,7 +85,7 @@ class SiteSubsets:
         decided = differing & ~(self._undecided[related] | self._undecided[position])
         counts = np.where(decided.any(axis=1), np.bitwise_count(differing).sum(axis=1), 0)
         if self._persons.recur:
-            for index in np.flatnonzero(are_close(counts, self._enough_rows)):
+            for index in np.flatnonzero(are_small(counts, self._enough_rows)):
                 counts[index] = self._persons.count(np.flatnonzero(np.unpackbits(differing[index])))
         differences[related] = np.minimum(counts, self._minimum)
         return differences
@@ -95,7 +95,7 @@ class SiteSubsets:
         is_compared = np.isin(self._owners, [analysis, *others])
         for position in np.flatnonzero(self._owners == analysis).tolist():
             differences = self.differences(position)
-            is_close = is_compared & are_close(differences, self._minimum)
+            is_close = is_compared & are_small(differences, self._minimum)
             if is_close.any():
                 other = int(is_close.argmax())
                 return ClosePair(self._subsets[position], self._subsets[other], int(differences[other]))
@@ -135,7 +135,7 @@ class SharedSubsets:
 
     def refusals(self, total: Floats, still_open: Collection[int], minimum: int) -> dict[int, Refusal]:
         """Return the refusals among the open analyses by index. Each names the two sets of its pair."""
-        pairs = np.transpose(self._pairs)[are_close(total, minimum)].tolist()
+        pairs = np.transpose(self._pairs)[are_small(total, minimum)].tolist()
         by_analyses: dict[tuple[int, int], tuple[Subset, Subset]] = {}
         for first, second in pairs:
             other, own = sorted([self._subsets[first], self._subsets[second]])
@@ -192,8 +192,3 @@ def _folded_columns(variables: Sequence[PlanVariable]) -> frozenset[str]:
 def rows_beyond(minimum: int, persons: Persons) -> int:
     """Return a number of rows that surely belong to the minimum of persons. Half of them may lack an id."""
     return 2 * minimum * persons.most_rows if persons.recur else minimum
-
-
-def are_close(differences: NDArray[Any], minimum: int) -> Mask:
-    """Return which numbers of differing persons are too small."""
-    return (differences > 0) & (differences < minimum)

@@ -8,12 +8,12 @@ from dataclasses import replace
 from itertools import pairwise, product
 
 from fedbus.data.wording import number_of, short
-from fedbus.statistics.studies.expressions import Bands, Constant, Expression, Groups
+from fedbus.statistics.studies.expressions import Bands, Constant, Expression, Groups, call
 from fedbus.statistics.studies.limits import MAX_LEVELS
 from fedbus.tools.plans.literals import codes_in, is_switched_on, number_at, numbers_at
 from fedbus.tools.plans.mistakes import MistakeError, each, located
 from fedbus.tools.plans.syntax import Node
-from fedbus.tools.plans.values import Category, Resolver, Value, call, categories_named, code_text, sorted_as_in_r
+from fedbus.tools.plans.values import Category, Resolver, Value, categories_named, code_text, sorted_as_in_r
 
 _LABEL_DIGITS = 3
 _MOST_DIGITS = 17

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from fedbus.data.wording import quoted, short
-from fedbus.statistics.studies.expressions import ColumnValue, Expression, SiteIndex, nodes_of
+from fedbus.statistics.studies.conditions import varies
+from fedbus.statistics.studies.expressions import Expression
 from fedbus.statistics.studies.limits import MAX_MODEL_COEFFICIENTS
 from fedbus.statistics.studies.models.design import design_width, term_name
 from fedbus.statistics.studies.plan import PlanTerm, PlanVariable, Regression
@@ -35,7 +36,7 @@ def input_variable(value: Value, scope: Scope) -> PlanVariable:
 
 def check_varies(text: str, expression: Expression) -> None:
     """Refuse an expression without a column, which is usually a name in the wrong quotes."""
-    if not any(isinstance(node, ColumnValue | SiteIndex) for node in nodes_of(expression)):
+    if not varies(expression):
         raise MistakeError(f"{short(text)} is the same in all rows; write a column's name plainly, or in backticks")
 
 

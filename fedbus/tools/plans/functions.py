@@ -7,13 +7,13 @@ from dataclasses import replace
 from typing import cast
 
 from fedbus.data.wording import quoted
-from fedbus.statistics.studies.expressions import Constant, FunctionName, Missing
+from fedbus.statistics.studies.expressions import Constant, FunctionName, Missing, call
 from fedbus.tools.plans import factors
 from fedbus.tools.plans.literals import number_at
 from fedbus.tools.plans.mistakes import MistakeError, each, nearest
 from fedbus.tools.plans.operators import chained, computed, prefixed
 from fedbus.tools.plans.syntax import Node
-from fedbus.tools.plans.values import Resolver, Value, call, categories_named, condition, constant
+from fedbus.tools.plans.values import Resolver, Value, categories_named, condition, constant
 
 ROLES = ("offset", "strata", "cluster")
 """The functions that give a term of a formula another role."""

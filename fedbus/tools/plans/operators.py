@@ -11,11 +11,11 @@ import numpy as np
 from fedbus.data.sites.sums import number_in
 from fedbus.data.tables.spellings import spelling, word_key
 from fedbus.data.wording import listed, short
-from fedbus.statistics.studies.expressions import FUNCTIONS, Among, Constant, Expression, FunctionName
+from fedbus.statistics.studies.expressions import FUNCTIONS, Among, Constant, Expression, FunctionName, call
 from fedbus.tools.plans.literals import codes_in, numbers_at
 from fedbus.tools.plans.mistakes import MistakeError, each, located
 from fedbus.tools.plans.syntax import COMPARISONS, Node
-from fedbus.tools.plans.values import Resolver, Value, call, code_text, condition, constant, days_in_text, joined
+from fedbus.tools.plans.values import Resolver, Value, code_text, condition, constant, days_in_text, joined
 
 _MIRRORED: dict[FunctionName, FunctionName] = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 

@@ -6,14 +6,14 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from fedbus.data.wording import quoted, some_of
-from fedbus.statistics.studies.expressions import Constant, Expression, Groups
+from fedbus.statistics.studies.expressions import Constant, Expression, Groups, call
 from fedbus.statistics.studies.limits import MAX_MODEL_COEFFICIENTS
 from fedbus.statistics.studies.models.design import INTERCEPT, DesignColumn, UsedLevels, design_columns, factors_of
 from fedbus.statistics.studies.plan import PlanTerm, Regression
 from fedbus.tools.plans.formulas import ModelFormula
 from fedbus.tools.plans.mistakes import MistakeError, Mistakes, Place, nearest
 from fedbus.tools.plans.scope import Scope
-from fedbus.tools.plans.values import Value, call, joined
+from fedbus.tools.plans.values import Value, joined
 
 
 class GivenCoefficient(NamedTuple):

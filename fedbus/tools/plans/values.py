@@ -12,7 +12,7 @@ from fedbus.data.sites.sums import number_in
 from fedbus.data.tables.marks import NO_CELLS, YES_CELLS, is_missing
 from fedbus.data.tables.spellings import word_key
 from fedbus.data.wording import listed, quoted, short
-from fedbus.statistics.studies.expressions import Call, Constant, Expression, FunctionName, Groups, Missing
+from fedbus.statistics.studies.expressions import Call, Constant, Expression, FunctionName, Groups, Missing, call
 from fedbus.tools.plans.mistakes import MistakeError, nearest
 from fedbus.tools.plans.syntax import Node
 
@@ -165,12 +165,6 @@ class Resolver(Protocol):
 
     def rely_on_shown_values(self, value: Value) -> None:
         """Accept a number's known values as all its levels, or raise MistakeError."""
-
-
-def call(function: FunctionName, *operands: Expression | float) -> Call:
-    """Return a call, in which numbers become constants."""
-    nodes = (Constant(value=operand) if isinstance(operand, int | float) else operand for operand in operands)
-    return Call(function=function, operands=tuple(nodes))
 
 
 def joined(function: FunctionName, operands: Sequence[Expression]) -> Expression:

@@ -69,8 +69,8 @@ def check_options(setup: SiteSetup, process: CodeProcess) -> None:
         )
 
 
-class SiteCodeLearner:
-    """A ``SiteLearner`` that calls the site's code.
+class SiteCodeLearner(SiteLearner[Vector]):
+    """A learner that calls the site's code.
 
     Args:
         examples: the training examples and the held-out ones, unless the code reads the data.
@@ -97,13 +97,10 @@ class SiteCodeLearner:
         self._is_closed = False
         with as_site_problem():
             process, self._loaded = self._start(run.check, is_alone=False)
+        # A Flower app reports its numbers of examples only with its results.
+        self.sizes = self._loaded.training, self._loaded.held_out
         self._processes = {False: process}
         """The process of the shared model under False, and that of the model alone under True (``is_alone``)."""
-
-    @property
-    def sizes(self) -> tuple[int | None, int | None]:
-        """The numbers of training and held-out examples. A Flower app reports them only with its results."""
-        return self._loaded.training, self._loaded.held_out
 
     def _start(self, check: Check, *, is_alone: bool) -> tuple[CodeProcess, Loaded]:
         """Return a process that has imported the code and holds the examples, and their numbers."""

@@ -25,8 +25,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from pydantic import ValidationError
-
 from fedbus.agents.client.trainer import TaskGivenUpError
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
@@ -52,7 +50,7 @@ from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataVersion
 from fedbus.tools.sites.export import export_models
 from fedbus.tools.sites.full_disk import DiskFullError, is_from_full_disk
-from fedbus.tools.sites.learner import SiteProblemError, SiteRun, unreadable_error
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, parsing
 from fedbus.tools.sites.memory import memory_problem
 from fedbus.tools.sites.opening import cells_to_approve, check_noise, participant_with
 from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
@@ -236,10 +234,8 @@ class FollowedRun:
             raise ProtectionRefusedError("the run has no secure aggregation, and this site requires it")
         dataset = self._objects.document(RunDataset, started.dataset)
         manifest_file = self._objects.file_of(started.artifacts)
-        try:
+        with parsing("this site cannot read the run's model"):
             manifest = parse_manifest(started.config.kind, manifest_file.read_bytes(), started.config.fit)
-        except ValidationError as error:
-            raise unreadable_error("this site cannot read the run's model", error) from None
         run = SiteRun(site.name, started, dataset, manifest, self._work_folder, self._objects.file_of)
         return replace(run, check=self._check_active, site_folder=site.folder)
 

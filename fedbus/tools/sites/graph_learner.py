@@ -9,7 +9,6 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 import numpy as np
 
@@ -24,12 +23,12 @@ from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.tools.sites.learner import LocalTask, SiteRun, SiteSetup, Trained, Vector, mapped_vector
+from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Trained, Vector, mapped_vector
 from fedbus.tools.sites.site_data import read_site_examples
 
 
-class GraphLearner:
-    """A ``SiteLearner`` that needs no code. ``examples`` are those for training and the held-out ones."""
+class GraphLearner(SiteLearner[Vector]):
+    """A learner that needs no code. ``examples`` are those for training and the held-out ones."""
 
     read = staticmethod(mapped_vector)
 
@@ -116,9 +115,3 @@ class GraphLearner:
             return self._type.sums(outputs[rows], labels[rows], self._minimum_of_scores, self._held_out_persons[rows])
 
         return sums_of_halves(sums_of, self._halves)
-
-    def save(self, parameters: Vector, folder: Path) -> None:
-        """Add nothing, because the exported model is complete."""
-
-    def close(self) -> None:
-        """Do nothing, because the engine runs in this process."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -45,9 +46,13 @@ class SiteProblemError(FedbusError):
         self.column = column
 
 
-def unreadable_error(message: str, error: ValidationError) -> SiteProblemError:
-    """Return the error for an invalid document of the coordinator."""
-    return SiteProblemError("failed", f"{message}: {describe_error(error)}")
+@contextmanager
+def parsing(message: str) -> Iterator[None]:
+    """Turn the error for an invalid document of the coordinator into a SiteProblemError that begins with a message."""
+    try:
+        yield
+    except ValidationError as error:
+        raise SiteProblemError("failed", f"{message}: {describe_error(error)}") from None
 
 
 @dataclass(frozen=True)
@@ -194,9 +199,8 @@ class SiteLearner[Model: (Vector, bytes)](Protocol):
     A result depends only on the arguments, and not on earlier calls. All methods can raise ``SiteProblemError``.
     """
 
-    @property
-    def sizes(self) -> tuple[int | None, int | None]:
-        """The numbers of training examples and of held-out ones, as far as they are known beforehand."""
+    sizes: tuple[int | None, int | None]
+    """The numbers of training examples and of held-out ones, as far as they are known beforehand."""
 
     def read(self, file: Path, /) -> Model:
         """Return the model in a file."""
@@ -212,6 +216,8 @@ class SiteLearner[Model: (Vector, bytes)](Protocol):
 
     def save(self, model: Model, /, folder: Path) -> None:
         """Add files in the learner's own format, if it has one, to the folder of the exported model."""
+        return
 
     def close(self) -> None:
-        """End its processes."""
+        """End its processes, if it has any."""
+        return

@@ -10,14 +10,14 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel
 
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import patiently
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.bus.schemas.values import Ref
 from fedbus.tools.sites.context import SiteContext
-from fedbus.tools.sites.learner import unreadable_error
+from fedbus.tools.sites.learner import parsing
 
 
 class ObjectDownloader:
@@ -34,10 +34,8 @@ class ObjectDownloader:
 
     def document[M: BaseModel](self, kind: type[M], ref: Ref) -> M:
         """Parse a JSON object. An unknown field raises SiteProblemError, because it could change the training."""
-        try:
+        with parsing(f"this site cannot read the run's {kind.__name__}"):
             return kind.model_validate_json(self.file_of(ref).read_bytes())
-        except ValidationError as error:
-            raise unreadable_error(f"this site cannot read the run's {kind.__name__}", error) from None
 
     def file_of(self, ref: Ref) -> Path:
         """Return the local file with an object. This blocks for as long as the gateway is unreachable."""

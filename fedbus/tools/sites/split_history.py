@@ -9,7 +9,7 @@ scored.
 
 from __future__ import annotations
 
-import json
+import contextlib
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -23,6 +23,7 @@ from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.sites.split_rule import Split
+from fedbus.tools.sites.audit import entries_in
 from fedbus.tools.sites.learner import SiteRun
 
 SPLITS = ".splits"
@@ -132,16 +133,8 @@ def _split_of(origin: Scored, folder: Path) -> Split:
 
 def scored_models(sent_log: Path) -> Iterator[Scored]:
     """Yield the evaluations in the site's log of sent messages, oldest first."""
-    if not sent_log.exists():
-        return
-    with sent_log.open(encoding="utf-8", errors="replace") as lines:
-        for line in lines:
-            if "/site/evaluations" not in line:
-                continue
-            try:
-                entry = json.loads(line)
-                event = entry["message"]["event"]
-                yield Scored(event["run"], event["round"], event["model"], datetime.fromisoformat(entry["time"]))
-            except ValueError, KeyError, TypeError:
-                # A crash or a full disk can leave half a line.
-                continue
+    for entry in entries_in(sent_log.parent, "/site/evaluations"):
+        # A note can quote that address too.
+        with contextlib.suppress(ValueError, KeyError, TypeError):
+            event = entry["message"]["event"]
+            yield Scored(event["run"], event["round"], event["model"], datetime.fromisoformat(entry["time"]))

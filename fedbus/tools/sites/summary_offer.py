@@ -10,7 +10,7 @@ import contextlib
 import hashlib
 import logging
 
-from fedbus.agents.core.schemas.real_users import SiteBudget, SiteRuns, SiteStatus, Waiting
+from fedbus.agents.core.schemas.real_users import SiteRuns, SiteStatus, Waiting
 from fedbus.agents.runtime.gateway_connection import RequestRefusedError
 from fedbus.tools.sites.consent import DECISION_EVERY_S, Consent, PausedError
 from fedbus.tools.sites.context import SiteContext
@@ -76,14 +76,11 @@ class SummaryOffer:
         if withheld is None:
             with contextlib.suppress(PausedError):
                 await self._send_summary()
-        status = SiteStatus(withheld=withheld, budget=self._budget())
+        budget = self._site.setup.budget
+        status = SiteStatus(withheld=withheld, budget=budget.status() if budget else None)
         if self._stored_status != status:
             await self._site.gateway.send_status(status)
             self._stored_status = status
-
-    def _budget(self) -> SiteBudget | None:
-        budget = self._site.setup.budget
-        return budget.status() if budget else None
 
     def _pay_for(self, summary: bytes) -> bool:
         """Pay for a summary from the site's budget, if it has one. Return whether the summary may leave."""

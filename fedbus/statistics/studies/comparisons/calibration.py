@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from functools import cached_property
 from itertools import pairwise
 from statistics import NormalDist
 
@@ -19,12 +18,14 @@ from fedbus.agents.core.learning.small_cells import is_small
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import number_of
 from fedbus.statistics.fits.risk_sets import Indices
-from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard
+from fedbus.statistics.studies.analysis import Part, SmallCount, StepGuard
 from fedbus.statistics.studies.comparisons.predictions import PredictorCounts, expected_outcomes, predictor_of
 from fedbus.statistics.studies.expressions import Frame, Mask, values_of
+from fedbus.statistics.studies.models.analysis import RegressionAnalysis
+from fedbus.statistics.studies.models.part import RegressionPart
 from fedbus.statistics.studies.models.reasons import REASONS
 from fedbus.statistics.studies.models.rows import RegressionRows
-from fedbus.statistics.studies.plan import CalibrationEntry, PlanVariable
+from fedbus.statistics.studies.plan import CalibrationEntry
 from fedbus.statistics.studies.results.comparisons import CalibrationResult, RiskGroup
 from fedbus.statistics.studies.results.inference import Estimate
 from fedbus.statistics.studies.wide_sums import WIDTH, narrowed, widened
@@ -53,48 +54,41 @@ class CalibrationState(Frozen):
     bands: tuple[_Band, ...] | None = None
 
 
-class _CalibrationPart(Part[CalibrationState]):
-    def __init__(self, rows: RegressionRows, frame: Frame) -> None:
-        self.frame = frame
-        self._rows = rows
-        predictors = values_of(predictor_of(rows.regression).expression, frame)
+class _CalibrationPart(RegressionPart[CalibrationState]):
+    def __init__(self, rows: RegressionRows) -> None:
+        super().__init__(rows)
+        predictors = values_of(predictor_of(rows.regression).expression, rows.frame)
         bands = np.digitize(predictors, _INNER_LOG_ODDS, right=True)
         self._masks = {name: rows.is_used & (bands == band) for band, name in enumerate(_NAMES)}
         self._members = [np.flatnonzero(mask[rows.is_used]) for mask in self._masks.values()]
 
     def subsets(self) -> Mapping[str, Mask]:
-        return self._rows.subsets() | self._masks
-
-    def cells_of(self, variable: PlanVariable) -> Mapping[str, Mask]:
-        return self._rows.cells_of(variable)
+        return self.rows.subsets() | self._masks
 
     def counts(self) -> Floats:
         patients = [*map(self._fewest_patients, self._members)]
-        return np.append(patients, PredictorCounts(self._rows.regression).of(self._rows))
+        return np.append(patients, PredictorCounts(self.rows.regression).of(self.rows))
 
     def _fewest_patients(self, band: Indices) -> int:
         """Count the patients of a band's smaller filled cell: those with the event, or those without."""
-        has_event = self._rows.events[band] > 0
-        cells = self._rows.persons_in(band[has_event]), self._rows.persons_in(band[~has_event])
+        has_event = self.rows.events[band] > 0
+        cells = self.rows.persons_in(band[has_event]), self.rows.persons_in(band[~has_event])
         return min(filter(None, cells), default=0)
 
     def sums(self, state: CalibrationState, guard: StepGuard) -> Floats:
-        events, risks = self._rows.events, expected_outcomes(self._rows, guard)
+        events, risks = self.rows.events, expected_outcomes(self.rows, guard)
         by_band = [[len(members), events[members].sum(), risks[members].sum()] for members in self._members]
         return widened(np.ravel(by_band))
 
 
-class CalibrationAnalysis(Analysis[CalibrationEntry, CalibrationState]):
+class CalibrationAnalysis(RegressionAnalysis[CalibrationEntry, CalibrationState]):
     """The points of a calibration plot."""
 
     state_type = CalibrationState
+    counts_type = PredictorCounts
     reasons = REASONS | {
         "step": "at some site, many predicted risks are nearly 0 or 1; check the coefficients and the units"
     }
-
-    @cached_property
-    def _counts(self) -> PredictorCounts:
-        return PredictorCounts(self.entry.regression)
 
     @property
     def releases(self) -> str:
@@ -103,7 +97,7 @@ class CalibrationAnalysis(Analysis[CalibrationEntry, CalibrationState]):
 
     def part_of(self, frame: Frame) -> Part[CalibrationState]:
         """Divide a site's complete rows among the bands."""
-        return _CalibrationPart(RegressionRows(self.entry.regression, self.criteria, frame), frame)
+        return _CalibrationPart(RegressionRows(self.entry.regression, self.criteria, frame))
 
     @property
     def counts_length(self) -> int:

@@ -14,7 +14,7 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.row_support import EXTREME_PREDICTOR
 from fedbus.statistics.studies.analysis import SmallCount, StepGuard
-from fedbus.statistics.studies.expressions import Among, Call, Constant, Expression, FunctionName, columns_of, nodes_of
+from fedbus.statistics.studies.expressions import Among, Call, Constant, Expression, call, columns_of, nodes_of
 from fedbus.statistics.studies.limits import MAX_LISTED_VALUES
 from fedbus.statistics.studies.models.counts import RegressionCounts
 from fedbus.statistics.studies.models.families import FAMILIES, RowFamily
@@ -31,7 +31,7 @@ def predictor_of(regression: Regression) -> PlanVariable:
     predictor = regression.terms[0].variables[0]
     if regression.offset is None:
         return predictor
-    return predictor.model_copy(update={"expression": _call("+", predictor.expression, regression.offset.expression)})
+    return predictor.model_copy(update={"expression": call("+", predictor.expression, regression.offset.expression)})
 
 
 def expected_outcomes(rows: RegressionRows, guard: StepGuard) -> Floats:
@@ -44,26 +44,26 @@ def expected_outcomes(rows: RegressionRows, guard: StepGuard) -> Floats:
     return rows.family.terms(predictors + rows.offset, rows.outcome).means
 
 
-class PredictorCounts:
+class PredictorCounts(RegressionCounts):
     """Provides ``Part.counts`` and ``Analysis.small_cells`` for given coefficients."""
 
     def __init__(self, regression: Regression) -> None:
+        super().__init__(regression)
         self._subject = predictor_of(regression).text
-        self._of_regression = RegressionCounts(regression)
         variables = [PlanVariable(text=text, label="", expression=view) for text, view in _views(regression)]
         self._views = {variable.text for variable in variables}
         terms = tuple(PlanTerm(variables=(variable,)) for variable in variables)
         self._of_views = RegressionCounts(regression.model_copy(update={"terms": terms}))
-        self.length = self._of_regression.length + self._of_views.length
+        self.length += self._of_views.length
 
     def of(self, rows: RegressionRows) -> Floats:
         """Return the counts of one site."""
-        return np.concatenate([self._of_regression.of(rows), self._of_views.of(rows)])
+        return np.concatenate([super().of(rows), self._of_views.of(rows)])
 
     def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
         """Yield the small cells of the regression, and then those of the predictor's parts."""
-        of_regression, of_views = np.split(counts, [self._of_regression.length])
-        yield from self._of_regression.small_cells(of_regression, minimum, unit)
+        of_regression, of_views = np.split(counts, [self.length - self._of_views.length])
+        yield from super().small_cells(of_regression, minimum, unit)
         for cell in self._of_views.small_cells(of_views, minimum, unit):
             if cell.subject in self._views:
                 yield SmallCount(self._subject, f"{cell.subject} has {cell.counts}")
@@ -78,9 +78,9 @@ def _views(regression: Regression) -> Iterator[tuple[str, Expression]]:
     family = FAMILIES[regression.family]
     if family.is_binary or family.has_counts:
         highest = _CERTAIN if family.is_binary else EXTREME_PREDICTOR
-        capped = _call("pmin", predictor, Constant(value=highest))
-        ratio = _call("exp", _call("pmax", capped, Constant(value=-_CERTAIN)))
-        risk = _call("/", ratio, _call("+", ratio, Constant(value=1)))
+        capped = call("pmin", predictor, highest)
+        ratio = call("exp", call("pmax", capped, -_CERTAIN))
+        risk = call("/", ratio, call("+", ratio, 1))
         yield "the prediction", risk if family.is_binary else ratio
     else:
         yield "the prediction", predictor
@@ -107,7 +107,3 @@ def _references(predictor: Expression) -> Iterator[Expression]:
                 levels[factor].add(level)
     for factor, values in levels.items():
         yield Among(of=factor, values=tuple(sorted(values)[:MAX_LISTED_VALUES]))
-
-
-def _call(function: FunctionName, *operands: Expression) -> Call:
-    return Call(function=function, operands=operands)

@@ -19,7 +19,6 @@ from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.fits.concordance import pair_counts
 from fedbus.statistics.studies.analysis import StepGuard
 from fedbus.statistics.studies.comparisons.predictions import expected_outcomes, predictor_of
-from fedbus.statistics.studies.expressions import Frame
 from fedbus.statistics.studies.models.analysis import ModelAnalysis
 from fedbus.statistics.studies.models.families import FAMILIES
 from fedbus.statistics.studies.models.likelihoods import Likelihood
@@ -59,7 +58,7 @@ class Score(ABC):
         self.method = method
 
     @abstractmethod
-    def at_site(self, rows: RegressionRows, frame: Frame) -> ScoreSums:
+    def at_site(self, rows: RegressionRows) -> ScoreSums:
         """Return the function that computes one site's sums."""
 
     @abstractmethod
@@ -82,8 +81,8 @@ class _Coefficient(Score):
         super().__init__(key, f"Calibration {key}", method)
         self._model = model
 
-    def at_site(self, rows: RegressionRows, frame: Frame) -> ScoreSums:
-        part = self._model.part_of(frame)
+    def at_site(self, rows: RegressionRows) -> ScoreSums:
+        part = self._model.part_of(rows.frame)
         return lambda state, guard: part.sums(state.model, guard)
 
     def sums_length(self, state: ScoreState) -> int:
@@ -108,7 +107,7 @@ class _Ratio(Score):
     def _variance_factor(self, patients: float) -> float:
         return patients / (patients - 1)
 
-    def at_site(self, rows: RegressionRows, frame: Frame) -> ScoreSums:
+    def at_site(self, rows: RegressionRows) -> ScoreSums:
         return partial(self._sums, rows)
 
     def _sums(self, rows: RegressionRows, state: ScoreState, guard: StepGuard) -> Floats:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from functools import cached_property
 
 import numpy as np
@@ -12,17 +12,18 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import number_of
 from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
-from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard
+from fedbus.statistics.studies.analysis import Part, StepGuard
 from fedbus.statistics.studies.comparisons.meta_analysis import Pooling, Stage, pooled
 from fedbus.statistics.studies.comparisons.own_fit import OwnEstimate, own_estimates
 from fedbus.statistics.studies.comparisons.survey import Findings, Survey
-from fedbus.statistics.studies.expressions import Frame, Mask
-from fedbus.statistics.studies.models.counts import RegressionCounts
+from fedbus.statistics.studies.expressions import Frame
+from fedbus.statistics.studies.models.analysis import RegressionAnalysis
 from fedbus.statistics.studies.models.design import DesignColumn, term_label, term_name
 from fedbus.statistics.studies.models.families import FAMILIES, RISK_RATIO, may_model_risks
+from fedbus.statistics.studies.models.part import RegressionPart
 from fedbus.statistics.studies.models.reasons import REASONS, WIDE_RISK_INTERVALS
 from fedbus.statistics.studies.models.rows import RegressionRows
-from fedbus.statistics.studies.plan import PlanVariable, SiteEffectsEntry
+from fedbus.statistics.studies.plan import SiteEffectsEntry
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.results.comparisons import MetaAnalysis, SiteEffect, SiteEffectsResult
 from fedbus.statistics.studies.results.inference import significance, wald_estimate
@@ -141,28 +142,17 @@ class _InTotals(_Exchange):
         return SiteEffectsState(findings=state.findings, poolings=tuple(poolings))
 
 
-class _SiteEffectsPart(Part[SiteEffectsState]):
-    def __init__(self, rows: RegressionRows, site: int, survey: Survey, exchange: _Exchange) -> None:
-        self.frame = rows.frame
-        self._rows = rows
-        self._site = site
+class _SiteEffectsPart(RegressionPart[SiteEffectsState]):
+    def __init__(self, rows: RegressionRows, survey: Survey, exchange: _Exchange) -> None:
+        super().__init__(rows)
         self._survey = survey
         self._exchange = exchange
         self._estimates: dict[Findings | None, _Estimates] = {}
         self._answered: dict[tuple[int, Stage], Pooling] = {}
 
-    def subsets(self) -> Mapping[str, Mask]:
-        return self._rows.subsets()
-
-    def cells_of(self, variable: PlanVariable) -> Mapping[str, Mask]:
-        return self._rows.cells_of(variable)
-
-    def counts(self) -> Floats:
-        return RegressionCounts(self._rows.regression).of(self._rows)
-
     def sums(self, state: SiteEffectsState, guard: StepGuard) -> Floats:
         if state.is_first:
-            return self._survey.of(self._rows)
+            return self._survey.of(self.rows)
         # Totals for many values of τ² would determine the estimates of more sites.
         for index, pooling in enumerate(state.poolings):
             if self._answered.setdefault((index, pooling.stage), pooling) != pooling:
@@ -170,18 +160,19 @@ class _SiteEffectsPart(Part[SiteEffectsState]):
         with np.errstate(all="ignore"):
             if state.findings not in self._estimates:
                 self._estimates[state.findings] = self._estimated(state.findings, guard)
-            return widened(self._exchange.numbers(state, self._site, len(self._rows), self._estimates[state.findings]))
+            estimates = self._estimates[state.findings]
+            return widened(self._exchange.numbers(state, self.frame.site, len(self.rows), estimates))
 
     def _estimated(self, findings: Findings | None, guard: StepGuard) -> _Estimates:
         used = self._survey.used(findings)
-        has_own_levels = all(np.isin(self._rows.values(factor), levels).all() for factor, levels in used.items())
+        has_own_levels = all(np.isin(self.rows.values(factor), levels).all() for factor, levels in used.items())
         if self._estimates or not has_own_levels:
             raise ValueError("the state has other levels than before, or than the site")
-        by_column = own_estimates(self._rows, used, guard)
+        by_column = own_estimates(self.rows, used, guard)
         return [by_column.get(column) for column in self._survey.columns(findings)]
 
 
-class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
+class SiteEffectsAnalysis(RegressionAnalysis[SiteEffectsEntry, SiteEffectsState]):
     """A meta-analysis for each coefficient of one term."""
 
     state_type = SiteEffectsState
@@ -202,10 +193,6 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
         kind = _InTotals if self.plan.is_masked else _InSlots
         return kind(self._survey, len(self.plan.sites))
 
-    @cached_property
-    def _counts(self) -> RegressionCounts:
-        return RegressionCounts(self.entry.regression)
-
     @property
     def releases(self) -> str:
         """All that a site sends for it."""
@@ -215,16 +202,7 @@ class SiteEffectsAnalysis(Analysis[SiteEffectsEntry, SiteEffectsState]):
     def part_of(self, frame: Frame) -> Part[SiteEffectsState]:
         """Select a site's complete rows."""
         rows = RegressionRows(self.entry.regression, self.criteria, frame)
-        return _SiteEffectsPart(rows, frame.site, self._survey, self._exchange)
-
-    @property
-    def counts_length(self) -> int:
-        """The length of a site's counts."""
-        return self._counts.length
-
-    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
-        """Yield the small cells of the regression."""
-        return self._counts.small_cells(counts, minimum, unit)
+        return _SiteEffectsPart(rows, self._survey, self._exchange)
 
     def sums_length(self, state: SiteEffectsState) -> int:
         """Return the length of the survey, of all slots, or of the open poolings' sums."""

@@ -6,7 +6,7 @@ sums. So a score that fails does not cost the others.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from functools import cached_property
 
 import numpy as np
@@ -15,14 +15,16 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
 from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.fits.interface import random_sums
-from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard
+from fedbus.statistics.studies.analysis import Part, StepGuard
 from fedbus.statistics.studies.comparisons.predictions import PredictorCounts
 from fedbus.statistics.studies.comparisons.scores import Score, ScoreState, scores_of
-from fedbus.statistics.studies.expressions import Frame, Mask
+from fedbus.statistics.studies.expressions import Frame
+from fedbus.statistics.studies.models.analysis import RegressionAnalysis
 from fedbus.statistics.studies.models.families import FAMILIES
+from fedbus.statistics.studies.models.part import RegressionPart
 from fedbus.statistics.studies.models.reasons import REASONS
 from fedbus.statistics.studies.models.rows import RegressionRows, events_name
-from fedbus.statistics.studies.plan import PlanVariable, ValidationEntry
+from fedbus.statistics.studies.plan import ValidationEntry
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.results.comparisons import ValidationResult, ValidationScore
 from fedbus.statistics.studies.wide_sums import WIDTH, narrowed, widened
@@ -60,25 +62,18 @@ def _blocks(scores: Sequence[Score], state: ValidationState) -> Iterator[tuple[S
         yield score, progress, 0 if progress.refusal else score.sums_length(progress)
 
 
-class _ValidationPart(Part[ValidationState]):
-    def __init__(self, rows: RegressionRows, frame: Frame, scores: Sequence[Score], sites: int) -> None:
-        self.frame = frame
-        self._rows = rows
+class _ValidationPart(RegressionPart[ValidationState]):
+    def __init__(self, rows: RegressionRows, scores: Sequence[Score], sites: int) -> None:
+        super().__init__(rows)
         self._scores = scores
-        self._sums_of = {score: score.at_site(rows, frame) for score in scores}
+        self._sums_of = {score: score.at_site(rows) for score in scores}
         self._sites = sites
 
-    def subsets(self) -> Mapping[str, Mask]:
-        return self._rows.subsets()
-
-    def cells_of(self, variable: PlanVariable) -> Mapping[str, Mask]:
-        return self._rows.cells_of(variable)
-
     def counts(self) -> Floats:
-        return PredictorCounts(self._rows.regression).of(self._rows)
+        return PredictorCounts(self.rows.regression).of(self.rows)
 
     def sums(self, state: ValidationState, guard: StepGuard) -> Floats:
-        rows = self._rows
+        rows = self.rows
         pieces = []
         if not state.scores:
             events = 0.0 if rows.family.is_least_squares else rows.events.sum()
@@ -94,10 +89,11 @@ class _ValidationPart(Part[ValidationState]):
         return np.concatenate(pieces)
 
 
-class ValidationAnalysis(Analysis[ValidationEntry, ValidationState]):
+class ValidationAnalysis(RegressionAnalysis[ValidationEntry, ValidationState]):
     """The discrimination and the calibration of a linear predictor."""
 
     state_type = ValidationState
+    counts_type = PredictorCounts
     reasons = REASONS | {
         "no_scores": "too few patients differ in {subject} for any score; check its coding, or widen `where`"
     }
@@ -105,10 +101,6 @@ class ValidationAnalysis(Analysis[ValidationEntry, ValidationState]):
     @cached_property
     def _scores(self) -> list[Score]:
         return list(scores_of(self.entry, self.plan))
-
-    @cached_property
-    def _counts(self) -> PredictorCounts:
-        return PredictorCounts(self.entry.regression)
 
     @property
     def releases(self) -> str:
@@ -122,16 +114,7 @@ class ValidationAnalysis(Analysis[ValidationEntry, ValidationState]):
     def part_of(self, frame: Frame) -> Part[ValidationState]:
         """Select a site's complete rows."""
         rows = RegressionRows(self.entry.regression, self.criteria, frame)
-        return _ValidationPart(rows, frame, self._scores, len(self.plan.sites))
-
-    @property
-    def counts_length(self) -> int:
-        """The length of a site's counts."""
-        return self._counts.length
-
-    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
-        """Yield the small cells."""
-        return self._counts.small_cells(counts, minimum, unit)
+        return _ValidationPart(rows, self._scores, len(self.plan.sites))
 
     def sums_length(self, state: ValidationState) -> int:
         """Return the length of the open scores' sums."""

@@ -8,6 +8,7 @@ from functools import cached_property
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.bus.schemas.values import Frozen
 from fedbus.statistics.studies.analysis import Analysis, SmallCount
 from fedbus.statistics.studies.expressions import Frame
 from fedbus.statistics.studies.models.counts import RegressionCounts
@@ -20,13 +21,32 @@ from fedbus.statistics.studies.models.rows import RegressionRows
 from fedbus.statistics.studies.models.solving import begun, stepped
 from fedbus.statistics.studies.models.state import ModelState, Pooled, VariantState
 from fedbus.statistics.studies.models.variants import Layout, Variant, crude_terms, tests_sites
-from fedbus.statistics.studies.plan import ModelEntry, StudyPlan
+from fedbus.statistics.studies.plan import ModelEntry, RegressionEntry, StudyPlan
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.statistics.studies.results.models import ModelResult
 from fedbus.statistics.studies.wide_sums import WIDTH, narrowed
 
 
-class ModelAnalysis(Analysis[ModelEntry, ModelState]):
+class RegressionAnalysis[EntryT: RegressionEntry, State: Frozen](Analysis[EntryT, State]):
+    """Any analysis that has a regression. ``counts_type`` counts its patients."""
+
+    counts_type = RegressionCounts
+
+    @cached_property
+    def _counts(self) -> RegressionCounts:
+        return self.counts_type(self.entry.regression)
+
+    @property
+    def counts_length(self) -> int:
+        """The length of a site's counts."""
+        return self._counts.length
+
+    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
+        """Yield the small cells."""
+        return self._counts.small_cells(counts, minimum, unit)
+
+
+class ModelAnalysis(RegressionAnalysis[ModelEntry, ModelState]):
     """A regression. If it ``is_bare``, it has no crude estimates, and no tests of the site or of the hazards."""
 
     state_type = ModelState
@@ -37,10 +57,6 @@ class ModelAnalysis(Analysis[ModelEntry, ModelState]):
         self._regression = entry.regression
         self._is_bare = is_bare
         self._layout: Layout | None = None
-
-    @cached_property
-    def _counts(self) -> RegressionCounts:
-        return RegressionCounts(self._regression)
 
     @cached_property
     def _moments(self) -> Moments:
@@ -77,15 +93,6 @@ class ModelAnalysis(Analysis[ModelEntry, ModelState]):
     def part_of(self, frame: Frame) -> ModelPart:
         """Select a site's complete rows."""
         return ModelPart(RegressionRows(self._regression, self.criteria, frame), self._layout_of, len(self.plan.sites))
-
-    @property
-    def counts_length(self) -> int:
-        """The length of a site's counts."""
-        return self._counts.length
-
-    def small_cells(self, counts: Floats, minimum: int, unit: str = "rows") -> Iterator[SmallCount]:
-        """Yield the small cells."""
-        return self._counts.small_cells(counts, minimum, unit)
 
     def sums_length(self, state: ModelState) -> int:
         """Return the length of the moments, or of the open variants' sums."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.statistics.studies.expressions import Call, Constant, Expression
+from fedbus.statistics.studies.expressions import Expression, call
 from fedbus.statistics.studies.plan import PlanTerm, PlanVariable
 
 INTERCEPT = "(Intercept)"
@@ -36,7 +36,7 @@ class Coding(NamedTuple):
         """Its value in a row."""
         if self.level is None:
             return self.variable.expression
-        return Call(function="==", operands=(self.variable.expression, Constant(value=self.level)))
+        return call("==", self.variable.expression, self.level)
 
 
 class DesignColumn(NamedTuple):

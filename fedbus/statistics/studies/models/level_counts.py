@@ -14,7 +14,7 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Integers
 from fedbus.agents.core.learning.small_cells import are_small
 from fedbus.statistics.studies.descriptions.alternatives import with_alternatives
-from fedbus.statistics.studies.expressions import ColumnValue, Mask, nodes_of
+from fedbus.statistics.studies.expressions import Mask, columns_of
 from fedbus.statistics.studies.models.design import factors_of
 from fedbus.statistics.studies.plan import BaselineEntry, Entry, ModelEntry, PlanVariable
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult
@@ -85,9 +85,8 @@ def _may_be_counts(sums: Sequence[float] | None) -> bool:
 
 
 def _columns_of(variable: PlanVariable) -> _Columns:
-    names = (node.name for node in nodes_of(variable.expression) if isinstance(node, ColumnValue))
     # The site is a variable without a column.
-    return frozenset(names) or frozenset([variable.text])
+    return frozenset(columns_of(variable.expression)) or frozenset([variable.text])
 
 
 def _hidden_in_baseline(entry: BaselineEntry, result: BaselineResult) -> Iterator[_Hidden]:

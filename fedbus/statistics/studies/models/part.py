@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.bus.schemas.values import Frozen
 from fedbus.statistics.fits.interface import random_sums
 from fedbus.statistics.studies.analysis import Part, StepGuard
 from fedbus.statistics.studies.expressions import Mask
@@ -24,15 +25,12 @@ _LARGEST_KEPT_DESIGN = 2**22
 """A larger design matrix is rebuilt in each round, so that a site holds only one of them at a time."""
 
 
-class ModelPart(Part[ModelState]):
-    """One site's ``rows`` in a model, in a study with so many ``sites``."""
+class RegressionPart[State: Frozen](Part[State]):
+    """One site's ``rows`` in any analysis that has a regression."""
 
-    def __init__(self, rows: RegressionRows, layout_of: Callable[[Pooled], Layout], sites: int) -> None:
+    def __init__(self, rows: RegressionRows) -> None:
         self.frame = rows.frame
         self.rows = rows
-        self._layout_of = layout_of
-        self._sites = sites
-        self._prepared: _Prepared | None = None
 
     def subsets(self) -> Mapping[str, Mask]:
         """Return the sets of rows over which the sums add up."""
@@ -45,6 +43,16 @@ class ModelPart(Part[ModelState]):
     def counts(self) -> Floats:
         """Return the counts of patients."""
         return RegressionCounts(self.rows.regression).of(self.rows)
+
+
+class ModelPart(RegressionPart[ModelState]):
+    """One site's ``rows`` in a model, in a study with so many ``sites``."""
+
+    def __init__(self, rows: RegressionRows, layout_of: Callable[[Pooled], Layout], sites: int) -> None:
+        super().__init__(rows)
+        self._layout_of = layout_of
+        self._sites = sites
+        self._prepared: _Prepared | None = None
 
     def sums(self, state: ModelState, guard: StepGuard) -> Floats:
         """Return the moments, or the sums of each open variant. Raise ValueError for a malformed state."""

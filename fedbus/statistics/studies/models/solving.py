@@ -9,6 +9,7 @@ import numpy as np
 from fedbus.agents.core.learning.algebra import SingularError, applied, inverse, product, quadratic
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.data.wording import some_of
+from fedbus.statistics.fits.clusters import sandwich
 from fedbus.statistics.fits.derivatives import Derivatives, packed_length
 from fedbus.statistics.fits.failures import partners_of
 from fedbus.statistics.fits.newton import NewtonStep, newton_step
@@ -136,7 +137,7 @@ def _optimum(layout: Layout, variant: Variant, step: NewtonStep, details: Floats
         pooled = layout.pooled
         correction = layout.family.cluster_correction(pooled.patients, pooled.rows, layout.residual_freedom(variant))
         middle = score_products.reshape(step.covariance.shape) * correction
-        covariance = product(step.covariance, product(middle, step.covariance))
+        covariance = sandwich(step.covariance, middle)
     return Optimum(
         deviance=step.deviance,
         covariance=tuple(covariance.ravel().tolist()),

@@ -6,8 +6,6 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
-from pydantic import ValidationError
-
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.events import UserJoined
@@ -31,7 +29,7 @@ from fedbus.tools.sites.fits.admission import admission_of
 from fedbus.tools.sites.fits.contributor import GuardedContributor
 from fedbus.tools.sites.fits.guards import check_total
 from fedbus.tools.sites.fits.reading import read_rows
-from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, unreadable_error
+from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Trained, parsing
 from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
 from fedbus.tools.sites.released_subsets import AskedRows, ReleasedSubsets
 
@@ -43,17 +41,15 @@ log = logging.getLogger(__name__)
 
 def checked_model(content: bytes, name: FitName, formula: Formula) -> TableModel:
     """Parse the coordinator's model. Raise SiteProblemError unless it has this ``name`` and ``formula``."""
-    try:
+    with parsing("the model is invalid"):
         model = read_model(content)
-    except ValidationError as error:
-        raise unreadable_error("the model is invalid", error) from None
     if (model.fit, model.formula) != (name, formula):
         raise SiteProblemError("failed", "the model does not belong to the run's schema")
     return model
 
 
-class FitLearner:
-    """A ``SiteLearner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers.
+class FitLearner(SiteLearner[bytes]):
+    """A learner that sends sums. It runs nothing from the coordinator, whose models are only numbers.
 
     Attributes:
         admission: the rows with which the site takes part, and what it says about them.
@@ -168,12 +164,6 @@ class FitLearner:
             tables = tables.model_copy(update={"left_out": (*tables.left_out, "calibration")})
             sums = sums.model_copy(update={"guarded": tables})
         return UserSums(parts=(sums,), calibration=tuple(groups))
-
-    def save(self, content: bytes, folder: Path) -> None:
-        """Add nothing, because the exported model is complete."""
-
-    def close(self) -> None:
-        """Do nothing, because it has no processes."""
 
 
 class FitParticipant(Participant):

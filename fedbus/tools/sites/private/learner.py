@@ -35,7 +35,7 @@ from fedbus.tools.sites.fits.rare import with_grouped_numbers
 from fedbus.tools.sites.fits.reading import read_rows
 from fedbus.tools.sites.fits.rows import are_offered, exact_rows, guarded_rows
 from fedbus.tools.sites.fits.small_cells import small_cells
-from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained
+from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Trained
 from fedbus.tools.sites.participant import Participant, SiteScores
 from fedbus.tools.sites.private.reading import DividedRows, read_divided
 from fedbus.tools.sites.private.releases import Releases
@@ -44,8 +44,8 @@ from fedbus.tools.sites.private.terms import admitted_fit
 log = logging.getLogger(__name__)
 
 
-class NoisyLearner:
-    """A ``SiteLearner`` that adds noise.
+class NoisyLearner(SiteLearner[bytes]):
+    """A learner that adds noise.
 
     A site with a budget relies on the noise alone. A site without one gets a budget just for this run, and also merges
     the values that fewer than ``--min-count`` rows have, as it does in runs without noise.
@@ -159,9 +159,6 @@ class NoisyLearner:
             return "kept"
         scores = scores_in(release / UNIT, deviation_for(self._releases.cost), state.predictor, self._formula)
         return UserSums(parts=(scores,)) if scores else "too_noisy"
-
-    def save(self, content: bytes, folder: Path) -> None:
-        """Add nothing, because the exported model is complete."""
 
     def close(self) -> None:
         """Free the part of the budget that the run has not spent."""

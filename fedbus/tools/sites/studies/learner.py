@@ -17,7 +17,7 @@ from fedbus.statistics.studies.fit import StudyFit
 from fedbus.statistics.studies.limits import MAX_STUDY_ROUNDS
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from fedbus.tools.sites.fits.guards import StepRecord, check_total, step_objection
-from fedbus.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained
+from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Trained
 from fedbus.tools.sites.participant import OwnCells, Participant
 from fedbus.tools.sites.studies.admission import StudyAdmission
 from fedbus.tools.sites.studies.numbering import numbered
@@ -28,8 +28,8 @@ from fedbus.tools.sites.studies.screen import checked_study, requested_study
 log = logging.getLogger(__name__)
 
 
-class StudyLearner:
-    """A ``SiteLearner`` that sends the sums of the analyses that it has admitted, and no scores."""
+class StudyLearner(SiteLearner[bytes]):
+    """A learner that sends the sums of the analyses that it has admitted, and no scores."""
 
     read = staticmethod(Path.read_bytes)
 
@@ -74,12 +74,6 @@ class StudyLearner:
     def evaluate(self, content: bytes, task: LocalTask) -> Problem:
         """Refuse, because a plan has no model to score."""
         return "kept"
-
-    def save(self, content: bytes, folder: Path) -> None:
-        """Add nothing, because the report is complete."""
-
-    def close(self) -> None:
-        """Do nothing, because it has no processes."""
 
 
 def _secret_of(run: SiteRun) -> bytes:

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
-from pydantic import ValidationError
-
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.statistics.studies.expressions import ColumnValue
@@ -29,7 +27,7 @@ from fedbus.statistics.studies.plan import (
     ValidationEntry,
 )
 from fedbus.statistics.studies.registry import analysis_of
-from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup, unreadable_error
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup, parsing
 from fedbus.tools.sites.studies.numbering import numbered
 from fedbus.tools.sites.studies.plain_words import PlainWords, cell_in_words, name_in_words, number_in_words
 
@@ -50,10 +48,8 @@ _UNMASKED_OUTLINES = (
 
 def checked_study(content: bytes) -> StudyModel:
     """Parse a model of the coordinator. Raise SiteProblemError or PlanError if it is invalid."""
-    try:
+    with parsing("the analysis plan is invalid"):
         return read_study(content)
-    except ValidationError as error:
-        raise unreadable_error("the analysis plan is invalid", error) from None
 
 
 def requested_study(run: SiteRun) -> StudyModel:
