@@ -15,6 +15,7 @@ from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import ModelEvaluated, TaskAssigned, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.migration import migrate
 from fedbus.tools.sites.opening import open_learner
 from fedbus.tools.sites.participant import Participant
 from fedbus.tools.sites.seed_secret import SECRET_FILE, with_secret
@@ -106,7 +107,8 @@ def test_a_run_that_began_before_the_upgrade_keeps_its_random_split(study, tmp_p
         before = learner.train(base, task()).delta[:5]
     setup = study(NOISY, secret=b"made up")
     run = run_of(setup)
-    (work := tmp_path / ".work-of-an-earlier-version").mkdir()
+    (work := tmp_path / "run" / ".work-of-an-earlier-version").mkdir(parents=True)
+    migrate(tmp_path)
     run = replace(run, split_file=choose_split(tmp_path / "sent.jsonl", work, run.started, ""))
     with contextlib.closing(open_learner(setup, run)) as learner:
         after = learner.train(base, task()).delta[:5]

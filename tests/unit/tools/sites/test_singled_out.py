@@ -11,6 +11,7 @@ import pytest
 import fedbus
 from fedbus.tools.sites.file_versions import ParsedTables
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.migration import migrate
 from tests.support.planned_site import SITES, PlannedSite
 
 VARIABLES = """
@@ -221,6 +222,7 @@ def test_a_record_without_numbers_still_counts(site, tmp_path):
     with np.load(path) as saved:
         earlier = {name: saved[name] for name in saved if not name.startswith(("number", "digests"))}
     np.savez(path, **earlier)
+    migrate(tmp_path)
     assert PlannedSite(site(), table("ifelse(age > 75, load, 0)")).remarks == {("earlier_subsets", "", (0,))}
 
 
