@@ -35,6 +35,7 @@ from fedbus.agents.gateway.transport.security_headers import WithHeaders, header
 from fedbus.agents.gateway.transport.static_files import dashboard_route
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
+from fedbus.bus.errors import BrokerUnavailableError
 from fedbus.bus.manual import manual_pages
 from fedbus.bus.process.tasks import background
 
@@ -154,11 +155,16 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         driver.access.guard_the_rest(served)
         http_routes = [route for route in served if isinstance(route, Route)]
         post_paths = [route.path_regex for route in http_routes if _takes_post(route)]
-        app: ASGIApp = Starlette(routes=served)
+        app: ASGIApp = Starlette(routes=served, exception_handlers={BrokerUnavailableError: _without_broker})
         # A request passes these in reverse order.
         app = CrossOrigin(app, origins, package.is_public)
         app = HostGuard(app, names, post_paths, is_open=is_open)
         yield WithHeaders(app, headers_for(settings), package.is_public)
+
+
+async def _without_broker(_request: Request, _error: Exception) -> Response:
+    # The error's own text has the broker's address.
+    return PlainTextResponse("the gateway cannot reach its broker [broker_unavailable]\n", 503, {"Retry-After": "1"})
 
 
 def _takes_post(route: Route) -> bool:

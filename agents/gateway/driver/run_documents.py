@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.model_choice import CHOICE_EVENTS
 from fedbus.agents.runtime.start_position import run_boundaries
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.errors import FedbusError, MalformedSubjectError
 from fedbus.bus.interface import find_data, stored_events
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of_type
@@ -50,7 +50,7 @@ class RunDocuments:
         """Return the first event of a run from the broker; None if the run is unknown."""
         try:
             return await find_data(self._bus, RunStarted, run=run)
-        except FedbusError:
+        except MalformedSubjectError:
             return None
 
     async def _dataset(self, started: RunStarted) -> RunDataset | None:

@@ -92,6 +92,10 @@ class EventFeed:
             if await self._is_unknown(run, grant, waits=waits):
                 await PlainTextResponse(f"there is no run {run} [run_unknown]\n", 404)(scope, receive, send)
                 return
+            # The audit trail needs the run's start to recognise its sites. The gateway may not have read that of a
+            # finished run yet, and the feed may begin after it.
+            if started := await self._driver.documents.start_of(run):
+                self._driver.runs.site_data.fold(started)
             await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
             if scope["method"] == "HEAD":
                 await send({"type": "http.response.body", "body": b""})
@@ -134,10 +138,6 @@ class EventFeed:
         """Queue the events that the token may see, and record in the audit trail which data of sites they contain."""
         grant: Grant = scope[GRANT]
         site_data = self._driver.runs.site_data
-        # The index needs the run's start to recognise its sites. The gateway may not have read that of a finished run
-        # yet, and the feed may begin after it.
-        if started := await self._driver.documents.start_of(run):
-            site_data.fold(started)
         run_scope = await self._driver.scope_of(run)
         async with self._bus.follow(events_of(run), after=since) as items:
             async for item in items:

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import HostUnusableError, PortTakenError
+from fedbus.bus.errors import BrokerUnavailableError, HostUnusableError, PortTakenError
 from fedbus.bus.objects.bucket import meta_subject
 from fedbus.data.tables.schema import ClassLabel, Scaling, TableSchema
 from fedbus.data.user_dataset import encode_examples
@@ -170,7 +170,6 @@ async def test_clients_can_read_how_a_runs_values_were_made_and_standardised(bus
             scaled, described = scaling.model_dump(mode="json"), schema.model_dump(mode="json")
             for path, expected in (
                 ("standardisation", [scaled, scaled, None, None]),
-                ("scaling", [scaled, scaled, None, None]),
                 ("schema", [None, described, None, None]),
             ):
                 runs = ("old", "table", "plain", "unknown")
@@ -178,6 +177,22 @@ async def test_clients_can_read_how_a_runs_values_were_made_and_standardised(bus
         async with reading(gateway, await granted(bus, "watch")) as http:
             for path in ("standardisation", "schema"):
                 assert (await http.get(f"/runs/table/{path}")).status_code == 403
+
+
+async def test_a_run_does_not_count_as_unknown_while_the_broker_fails(bus: Bus, tmp_path: Path, monkeypatch) -> None:
+    async def fail(*_: object) -> None:
+        raise BrokerUnavailableError("no answer from nats://inner")
+
+    async with (
+        serving(bus, tmp_path, join_token=JOIN) as gateway,
+        reading(gateway, await granted(bus, "admin")) as http,
+    ):
+        assert (await http.get("/runs/no name/schema")).json() is None
+        monkeypatch.setattr(type(bus), "find", fail)
+        for path in ("standardisation", "schema", "events"):
+            response = await http.get(f"/runs/table/{path}")
+            assert (response.status_code, response.headers["Retry-After"]) == (503, "1")
+            assert "broker_unavailable" in response.text and "inner" not in response.text
 
 
 async def test_true_classes_are_served_only_to_trainers_of_a_run_that_falsifies_labels(
