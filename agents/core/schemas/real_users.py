@@ -297,7 +297,7 @@ class SiteState(Frozen):
     def summary_in_words(self) -> str:
         """Whether its summary has come, or why not."""
         if self.withheld is None:
-            return "received" if self.summary else "none"
+            return "received" if self.summary else self._unstated
         # ``summary`` is then an older one, which the text mentions unless the site has refused.
         has_earlier = self.summary and self.withheld != "declined"
         return f"received; a new one {WITHHELD[self.withheld]}" if has_earlier else WITHHELD[self.withheld]
@@ -305,7 +305,12 @@ class SiteState(Frozen):
     @property
     def budget_in_words(self) -> str:
         """What is left of its privacy budget, if it has one."""
-        return f"ε = {self.budget.left:g} of {self.budget.epsilon:g} left" if self.budget else "none"
+        return f"ε = {self.budget.left:g} of {self.budget.epsilon:g} left" if self.budget else self._unstated
+
+    @property
+    def _unstated(self) -> str:
+        # A refused site cannot tell the gateway anything.
+        return "unknown" if self.version else "none"
 
     @property
     def studies_in_words(self) -> str:

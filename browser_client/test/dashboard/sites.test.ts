@@ -140,6 +140,19 @@ describe('a model that sites train', () => {
     expect([texts('#sites .chip'), has('#sites code')]).toEqual([['excused'], false]);
   });
 
+  test('tells a site that is refused for its version from one that is away', async () => {
+    const names = ['bern', 'lyon'];
+    const story = new Story().start({ sites: names }, { users: 2 });
+    for (const user of names) story.add('user.joined', { user, problem: null });
+    const sites = [
+      { site: 'bern', state: 'away', version: 'older' },
+      { site: 'lyon', state: 'away' },
+    ];
+    await visit(RUN, story.plan(1, names), { sites });
+    expect(texts('#sites .soft')).toEqual(['1 away, 1 refused']);
+    expect(textOf(one('#run-status'))).toContain('bern is refused for its version of fedbus, lyon is away');
+  });
+
   test('moves sites with trouble to the front only of a list that is cut short', async () => {
     for (const count of [8, 9]) {
       const names = [...'abcdefghi'].slice(0, count);

@@ -192,7 +192,7 @@ async def test_a_run_does_not_count_as_unknown_while_the_broker_fails(bus: Bus, 
         for path in ("standardisation", "schema", "events"):
             response = await http.get(f"/runs/table/{path}")
             assert (response.status_code, response.headers["Retry-After"]) == (503, "1")
-            assert "broker_unavailable" in response.text and "inner" not in response.text
+            assert response.text == "the gateway cannot reach its broker [broker_unavailable]\n"
 
 
 async def test_true_classes_are_served_only_to_trainers_of_a_run_that_falsifies_labels(

@@ -74,6 +74,7 @@ async def test_a_released_site_gets_the_pip_line_and_its_operator_sees_that(
             return [site.state_in_words for site in await site_states(bus)] == ["refused: older version"]
 
         await wait_for(is_listed_as_refused)
+        assert [site.budget_in_words for site in await site_states(bus)] == ["unknown"]
         assert (await http.get(f"/site/runs?protocol={PROTOCOL_VERSION}")).json()["summary"] is None
     assert caplog.messages.count("refused the site bern for its version: it must upgrade fedbus") == 1
 

@@ -11,20 +11,25 @@ import type { OpenRun } from '../model';
 import { newRun } from '../route';
 import { Card, Chip, Link } from './elements';
 
+/** Return a site's state, or `refused` if it is away because the gateway refuses its version. */
+function connectionOf({ state, version }: SiteState): SiteState['state'] | 'refused' {
+  return version && state === 'away' ? 'refused' : state;
+}
+
 /**
  * Return the state of each site's connection, by name. The states describe the present, so the map is empty for a run
  * from a file (no `feed`), during a replay, and after the run's end. Only administrators get the states.
  */
-export function useConnections({ feed, playback }: OpenRun): ReadonlyMap<string, SiteState['state']> {
+export function useConnections({ feed, playback }: OpenRun): ReadonlyMap<string, string> {
   const { sites } = useModel();
   const isNow = feed !== null && playback.isLive && playback.view.finished_at === null;
-  return new Map(isNow ? sites.map(({ site, state }) => [site, state]) : []);
+  return new Map(isNow ? sites.map((site) => [site.site, connectionOf(site)]) : []);
 }
 
 /** Count the sites in each state: "3 connected, 1 away". */
 export function tally(states: readonly (string | undefined)[]): string {
   const parts = [];
-  for (const state of ['connected', 'away', 'revoked']) {
+  for (const state of ['connected', 'away', 'refused', 'revoked']) {
     const count = states.filter((other) => other === state).length;
     if (count > 0) parts.push(`${count} ${state}`);
   }
@@ -35,7 +40,7 @@ export function tally(states: readonly (string | undefined)[]): string {
  * Describe what keeps a site from taking part. `withheld` is the code of the reason why it does not send its summary.
  * `undecided` and `declined` count open runs.
  */
-function hindrances({ version, withheld, undecided, declined }: Omit<SiteState, 'site' | 'state'>): string[] {
+function hindrances({ version, withheld, undecided, declined }: SiteState): string[] {
   const texts = [];
   if (version) texts.push(REFUSED_VERSIONS[version]);
   if (withheld) texts.push(`its newest summary ${WITHHELD[withheld]}`);
@@ -49,12 +54,12 @@ export function InvitedSites(): JSX.Element | null {
   const { sites } = useModel();
   if (sites.length === 0) return null;
   return (
-    <Card title="Invited sites" id="invited" aside={<span class="soft">{tally(sites.map(({ state }) => state))}</span>}>
+    <Card title="Invited sites" id="invited" aside={<span class="soft">{tally(sites.map(connectionOf))}</span>}>
       <ul class="plain invited">
-        {sites.map(({ site, state, ...details }) => (
-          <li key={site}>
-            <b>{site}</b> <Chip kind={state}>{details.expired ? 'expired' : state}</Chip>
-            {hindrances(details).map((text) => (
+        {sites.map((site) => (
+          <li key={site.site}>
+            <b>{site.site}</b> <Chip kind={connectionOf(site)}>{site.expired ? 'expired' : connectionOf(site)}</Chip>
+            {hindrances(site).map((text) => (
               <small key={text}> {asSentence(text)}</small>
             ))}
           </li>

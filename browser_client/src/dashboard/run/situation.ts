@@ -140,6 +140,7 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
   return [...view.real_users.values()].flatMap(({ user, joined, withdrawn }) => {
     const connection = sites.get(user) ?? 'connected';
     if (withdrawn) return [];
+    if (connection === 'refused') return `${user} is refused for its version of fedbus`;
     if (connection !== 'connected') return `${user} is ${connection}`;
     if (joined === null) return `${user} has not joined`;
     if (joined.problem === 'undecided') return [];
