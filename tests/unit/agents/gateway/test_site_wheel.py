@@ -17,8 +17,8 @@ from starlette.responses import JSONResponse
 
 from fedbus.agents.core.client_protocol.site_wheel_info import SiteWheelInfo
 from fedbus.agents.gateway import site_wheel
-from fedbus.agents.gateway.site_wheel import OfferedWheel, pack_site_wheel
 from fedbus.agents.gateway.routes.site_wheel_paths import SiteWheelPaths
+from fedbus.agents.gateway.site_wheel import OfferedWheel, pack_site_wheel
 from fedbus.tools.cli.sites import invitation
 
 
