@@ -12,6 +12,7 @@ import httpx2
 import pytest
 
 from fedbus.agents.core.schemas.events import HelperJoined, MasksSummed, ModelPublished, RunFinished, SealsChecked
+from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.helper import followed_run
 from fedbus.agents.helper.folder import JOURNAL, HelperFolder, stored_runs
 from fedbus.agents.helper.followed_run import follow_run
@@ -68,7 +69,9 @@ class Operator:
         if self.loses_sums:
             raise httpx2.ReadError("lost")
         total = self.run.memory.add(request.content, DEFAULT_TYPE)
-        self.run.add(MasksSummed.model_validate({**request.url.params, "helper": "north", "sum": total}))
+        self.run.add(
+            MasksSummed.model_validate({**request.url.params.remove("protocol"), "helper": "north", "sum": total})
+        )
         return streamed(b"published\n")
 
 
@@ -191,7 +194,10 @@ async def test_a_run_with_too_many_events_is_given_up(
 
 @pytest.mark.parametrize(
     ("body", "times", "problem"),
-    [(b"x" * 1_000, 10**9, f"more than {MAX_DOCUMENT_BYTES} bytes"), (b'{"runs": ["../up"]}', 1, "list of runs")],
+    [
+        (b"x" * 1_000, 10**9, f"more than {MAX_DOCUMENT_BYTES} bytes"),
+        (b'{"protocol": %d, "runs": ["../up"]}' % PROTOCOL_VERSION, 1, "list of runs"),
+    ],
     ids=["endless", "path"],
 )
 async def test_a_malformed_list_of_runs_is_refused(body: bytes, times: int, problem: str) -> None:

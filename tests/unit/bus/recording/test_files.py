@@ -54,7 +54,7 @@ async def test_examples_are_recorded_only_on_request_and_only_for_this_account(
     bus: MemoryBus, events: list, tmp_path: Path, options: dict, include: str, objects: list[bytes]
 ) -> None:
     path = tmp_path / "run.jsonl.gz"
-    assert await record(bus, RUN, path, **options) == RecordingCounts(2, len(objects), sum(map(len, objects)))
+    assert await record(bus, RUN, path, **options) == RecordingCounts(2, len(objects))
     loaded = load_recording(path)
     assert (loaded.run, loaded.include, loaded.events, [*loaded.objects.values()]) == (RUN, include, events, objects)
     assert path.stat().st_mode & 0o777 == 0o600
