@@ -113,7 +113,9 @@ async def test_a_cancelled_run_is_dropped_by_every_agent_and_client(shell: Shell
 def test_every_setting_survives_the_way_through_a_file(tmp_path: Path) -> None:
     wanted = config(rounds=7, users=9, fraction=0.5, grace_s=2.0, deadline_s=33.0, extensions=5).model_copy(
         update={
-            "labelling": LabellingSpec(provider="openai", model='with "quotes" and \\', images_per_request=7),
+            "labelling": LabellingSpec(
+                provider="openai", model='with "quotes" and \\', images_per_request=7, error_rate=0
+            ),
             "max_update_norm": 1.5,
             "over_norm": "clip",
             "seed": 2**32 - 1,

@@ -8,7 +8,6 @@ import pytest
 
 from fedbus.agents.client import uploader
 from fedbus.agents.client.runner import Client
-from fedbus.agents.core.client_protocol import gateway_core
 from fedbus.agents.gateway.driver import spool
 from fedbus.agents.runtime.address import Address
 from fedbus.bus.process.tasks import background
@@ -16,10 +15,9 @@ from tests.broker.gateway.conftest import Gateway
 from tests.broker.gateway.test_client import ScriptedTrainer, submitted
 
 
-@pytest.mark.parametrize("names_upload", [True, False], ids=["today", "earlier gateway"])
 @pytest.mark.parametrize("step", ["open", "write"])
 async def test_an_upload_continues_when_the_spool_has_room_again(
-    gateway: Gateway, monkeypatch: pytest.MonkeyPatch, step: str, names_upload: bool
+    gateway: Gateway, monkeypatch: pytest.MonkeyPatch, step: str
 ) -> None:
     owner, name = (spool.Spool, "_open") if step == "open" else (spool, "_write")
     works, failures = getattr(owner, name), [OSError(errno.ENOSPC, "No space left on device")] * 2
@@ -33,8 +31,6 @@ async def test_an_upload_continues_when_the_spool_has_room_again(
     monkeypatch.setattr(uploader, "FIRST_PAUSE_S", 0.01)
     # The test would fail long before the client's timeout.
     monkeypatch.setattr(uploader, "REPLY_S", 600)
-    if not names_upload:
-        monkeypatch.setattr(gateway_core, "_upload_of", lambda _: (None, None))
     trainer = ScriptedTrainer()
     trainer.may_finish.set()
     await gateway.assign("u0")

@@ -404,7 +404,6 @@ async def test_other_methods_are_refused(http: httpx2.AsyncClient, path: str) ->
 async def test_the_pages_of_the_manual_are_served_and_no_other_files(http: httpx2.AsyncClient) -> None:
     page = await http.get("/docs/operate/deployment.md")
     assert page.text.startswith("# Deploy")
-    assert (await http.get("/docs/deployment.md")).text == page.text
     assert page.headers["content-type"] == "text/plain; charset=utf-8"
-    for name in ("http_paths.toml", "operate", "%2e%2e/CONTRIBUTING.md"):
+    for name in ("deployment.md", "http_paths.toml", "operate", "%2e%2e/CONTRIBUTING.md"):
         assert (await http.get(f"/docs/{name}")).status_code == 404
