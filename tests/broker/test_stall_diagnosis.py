@@ -311,7 +311,7 @@ async def test_a_missing_site_with_unlabelled_users_is_named(bus: Bus, scene: Sc
 async def test_labelling_that_waits_is_reported_with_the_reason_of_the_labeller(scene: Scene) -> None:
     scene.apply(STARTED)
     scene.all_beat()
-    scene.beat("labeller", delay=REASON)
+    scene.beat("labeller", **{"delay run": REASON})
     assert await scene.lines() == [f"labelling does not advance: {REASON}"]
     scene.apply(LABELLED[0], ago_s=0)
     assert await scene.lines() == []
