@@ -49,7 +49,6 @@ def parse_table_schema(text: str, path: Path) -> SchemaFile:
 
 
 def _fields_in(text: str, path: Path) -> dict[str, Any]:
-    SCHEMA_FORMAT.refuse_later_json(text, path)
     try:
         # This parser words its errors better than Python's, and limits the depth.
         from_json(text)
@@ -58,6 +57,8 @@ def _fields_in(text: str, path: Path) -> dict[str, Any]:
     fields = json.loads(text, object_pairs_hook=_without_repeated_keys)
     if not isinstance(fields, dict):
         raise ValueError("it is not an object with fields")
+    if isinstance(version := fields.get("version"), int):
+        SCHEMA_FORMAT.refuse_later(version, path)
     return fields
 
 

@@ -1,7 +1,7 @@
 """Refuse the sites, helpers, clients and commands of another version, and tell them what to do.
 
 They apply the rules that protect their data and their results themselves, so the gateway cannot make up for other ones.
-Each is checked after its token, which says whether it is a site or a helper.
+The token is checked first, because it identifies a site or a helper.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ _UNMARKED = {
     TOKEN_STREAM: "the newest record of each join token, without its secret",
     DELETION_STREAM: "what was deleted from the object store, and why",
 }
-"""Descriptions of the earliest streams, which get ``MARK`` from their migration."""
+"""The exact descriptions by which the earliest streams are recognised. Their migration adds ``MARK``."""
 
 
 def is_ours(settings: Mapping[str, Any]) -> bool:

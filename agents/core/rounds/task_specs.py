@@ -38,8 +38,8 @@ def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate:
         augmentations=steps.augmentations,
         select=steps.select,
         batch_size=steps.batch_size,
-        # The spec's recorded digest lacks ``per_image``, and False leaves it out. A special seed in the task tells
-        # clients instead that an image keeps the same augmented copies in all rounds.
+        # False omits ``per_image`` from the JSON, so the spec keeps the digest that recordings have. Instead, a special
+        # seed in the task tells clients that an image keeps the same augmented copies in all rounds.
         augmentation=training.augmentation.model_copy(update={"per_image": False}),
         time_limit_s=training.time_limit_s,
         corrections=training.corrections,

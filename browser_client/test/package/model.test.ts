@@ -1,5 +1,5 @@
 // @vitest-environment happy-dom
-/** What `Model` sends to a worker that the test plays, and what it makes of the responses. */
+/** The messages that `Model` sends to a fake worker, and its handling of the responses. */
 import { describe, expect, test, vi } from 'vitest';
 import { Model } from '../../src/package/client';
 import { after, pass, site, useWebsite } from './website';

@@ -270,7 +270,7 @@ async def _request_next_round(
         try:
             await bus.publish(RoundStarted(run=run, round=number, base_model=base_model, without=without))
         except ConflictingEventError:
-            await await_event(bus, [filter_of(RoundPlanned, run=run, round=str(number))], within_s=PLANNED_WAIT_S)
+            await await_event(bus, [filter_of(RoundPlanned, run=run, round=number)], within_s=PLANNED_WAIT_S)
         else:
             return number
     raise RoundRefusedError(f"round {number} of {run} is already requested", hint="try again once it is planned")
@@ -278,7 +278,7 @@ async def _request_next_round(
 
 async def _wait_until_done(bus: EventBus, run: str, number: int, done: type[RoundPlanned | ModelPublished]) -> None:
     """Wait for this event of a requested round. Raise an error if it does not come."""
-    of_round = [filter_of(kind, run=run, round=str(number)) for kind in (done, RoundFailed)]
+    of_round = [filter_of(kind, run=run, round=number) for kind in (done, RoundFailed)]
     match await await_event(bus, [*of_round, filter_of(RunFinished, run=run)], within_s=DONE_WAIT_S):
         case None:
             raise UndoPendingError(

@@ -43,7 +43,7 @@ Record = dict[str, Any]
 _DEMANDS = ("requires_protection", "min_noise", "min_users", "max_epsilon")
 """The options in a study that come from the environment. Its helpers may be outdated, because ``limits`` is newer."""
 _MIN_COUNT_LINE = re.compile(r"the values that at least (\d+) \w+ share")
-"""Finds ``--min-count`` in the request for the summary, whose lines each start has rewritten."""
+"""Finds ``--min-count`` in the request for the summary. Each start of the site has rewritten that request."""
 _ANY_HELPER = ProtectionUse(option="helper", subject="NAME", value=None)
 """Marks that the site has refused a run for its lack of masks or noise. Its exact demand is unknown."""
 _ALL_BUT = "all columns but"
