@@ -105,6 +105,9 @@ class RunDataset(Frozen):
     trusted: Annotated[Ref | None, BULK] = optional(
         None, "only with class sums: the operator's examples from which the head starts, stored like the test set"
     )
+    teacher: Ref | None = optional(
+        None, "only if sites label their own photos: safetensors object with the embeddings of the classes' captions"
+    )
     findings: Findings = optional((), "sentences on what in the data makes a run's figures doubtful, worst first")
     backdoor: int | None = optional(
         None,

@@ -433,6 +433,11 @@ class RunConfig(Frozen):
         return run_kinds.has_class_sums(self.strategy)
 
     @property
+    def teaches_sites(self) -> bool:
+        """Whether sites label their own photos with the run's teacher, and send class sums."""
+        return bool(self.sites) and self.has_class_sums and self.labelling.provider == "model"
+
+    @property
     def is_study(self) -> bool:
         """Whether the run computes the analyses of a plan."""
         return self.fit == PLAN
