@@ -40,7 +40,6 @@ SITE_EXTRAS = {
 
 SERVER_ONLY = (
     "agents/aggregator/*",
-    "agents/core/labels/*",
     "agents/dispatcher/*",
     "agents/gateway/*",
     "agents/labeller/*",
