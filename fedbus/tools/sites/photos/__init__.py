@@ -1,0 +1,1 @@
+"""A site in a run in which a teacher labels its photos. Open ``collection.py`` first."""
