@@ -1,0 +1,96 @@
+"""Tiny photos of three classes for sites, and a SigLIP that knows most of them. Neither needs torch.
+
+Each class has a usual and a rare colour. The teacher is right about the usual one, and takes the rare one for another
+class. So it gets ``TEACHER_ACCURACY``, and one label for each colour makes a model that is always right.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image, ImageColor
+from safetensors.numpy import load_file, save_file
+
+from fedbus.agents.core.learning.class_sums import unit_rows
+from fedbus.agents.labeller.zero_shot import captions_of
+from fedbus.artifacts.encoders.graph import encoder_graph
+from fedbus.artifacts.encoders.siglip_layers import image_encoder
+from fedbus.artifacts.siglip.files import SiglipFiles
+from fedbus.artifacts.siglip.texts import embed_texts
+from tests.support.tiny_siglip import SIDE, WIDTH, write_siglip
+
+CLASSES = ("red", "lime", "blue")
+"""The only names that the SigLIP can read. A renamed class needs one of them as its description."""
+_RARE_COLOURS = ("magenta", "yellow", "white")
+_COLOURS = np.array([ImageColor.getrgb(name) for name in (*CLASSES, *_RARE_COLOURS)])
+PERIOD = 12
+"""Photo number ``n`` has the class ``n % 3``. The last three of each twelve have the rare colour."""
+TEACHER_ACCURACY = 0.75
+_NOISE = 8
+_SCALE, _BIAS = 30.0, -10.0
+
+
+def class_of(photo: int | str | Path) -> str:
+    """Return the true class of a photo, from its number or its file's name."""
+    number = photo if isinstance(photo, int) else int(Path(photo).stem.rpartition("-")[2])
+    return CLASSES[number % len(CLASSES)]
+
+
+def is_rare(number: int) -> bool:
+    """Return whether the teacher is wrong about this photo."""
+    return number % PERIOD >= PERIOD - len(CLASSES)
+
+
+def photo(number: int) -> NDArray[np.uint8]:
+    """Return the pixels. No two photos are equal."""
+    colour = _COLOURS[number % len(CLASSES) + len(CLASSES) * is_rare(number)]
+    random = np.random.default_rng(number)
+    noise = random.normal(0, _NOISE, 3) + random.normal(0, _NOISE, (SIDE, SIDE, 3))
+    pixels: NDArray[np.uint8] = (colour + noise).clip(0, 255).astype(np.uint8)
+    return pixels
+
+
+def write_photos(folder: Path, numbers: Iterable[int], *, in_class_folders: bool = False) -> Path:
+    """Write files such as ``photo-0007.png``, and return the folder. Give each site a range of its own."""
+    for number in numbers:
+        parent = folder / class_of(number) if in_class_folders else folder
+        parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(photo(number)).save(parent / f"photo-{number:04}.png")
+    return folder
+
+
+def write_teacher(folder: Path) -> Path:
+    """Write the SigLIP into a new folder, for ``--model``, and return that. Its texts' last layer is solved for."""
+    write_siglip(folder)
+    _change(folder, np.eye(WIDTH))
+    files = SiglipFiles(str(folder))
+    texts = embed_texts(files, captions_of(CLASSES, {}), threads=1)
+    features = _features(files, [photo(number) for number in range(4 * PERIOD)])
+    guesses = [(number - is_rare(number)) % len(CLASSES) for number in range(len(features))]
+    # The ridge keeps the captions close to the photos, so that their cosines are large.
+    gram = features.T @ features + 0.3 * np.eye(WIDTH)
+    captions = unit_rows(np.linalg.solve(gram, features.T @ np.eye(len(CLASSES))[guesses]).T)
+    of_broad_names = np.tile(-features.mean(axis=0), (len(texts) - len(CLASSES), 1))
+    _change(folder, np.linalg.lstsq(texts, np.vstack([captions, of_broad_names]), rcond=1e-5)[0].T)
+    return folder
+
+
+def _features(files: SiglipFiles, photos: Sequence[NDArray[np.uint8]]) -> NDArray[np.float64]:
+    inputs = np.ascontiguousarray(np.transpose(photos, (0, 3, 1, 2)) / 127.5 - 1, np.float32)
+    graph = encoder_graph(image_encoder(files.weights, files.of_images), inputs.shape[1:])
+    return unit_rows(graph.run([inputs], threads=1).astype(np.float64))
+
+
+def _change(folder: Path, text_head: NDArray[np.floating]) -> None:
+    file = folder / "model.safetensors"
+    changes = {
+        "text_model.head.weight": text_head,
+        "text_model.head.bias": np.zeros(WIDTH),
+        "logit_scale": np.log([_SCALE]),
+        "logit_bias": np.array([_BIAS]),
+    }
+    weights = load_file(file) | {name: np.ascontiguousarray(value, np.float32) for name, value in changes.items()}
+    save_file(weights, file, {"format": "pt"})
