@@ -19,7 +19,6 @@ import enum
 import hashlib
 import logging
 import shutil
-import time
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -28,10 +27,8 @@ from pathlib import Path
 from fedbus.agents.client.trainer import TaskGivenUpError
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
-from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import RunFinished, TaskAssigned, UserJoined
 from fedbus.agents.core.schemas.real_users import PROBLEMS, RunWaiting
-from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
@@ -40,22 +37,22 @@ from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.file_names import to_file_name
-from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.values import Ref
 from fedbus.tools.sites.audit import SENT_LOG
 from fedbus.tools.sites.consent import DECISION_EVERY_S, Consent, PausedError
 from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataVersion
-from fedbus.tools.sites.export import export_models
 from fedbus.tools.sites.full_disk import DiskFullError, is_from_full_disk
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, parsing
-from fedbus.tools.sites.memory import memory_problem
 from fedbus.tools.sites.opening import cells_to_approve, check_noise, participant_with
 from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
+from fedbus.tools.sites.problems import as_problem
+from fedbus.tools.sites.run_end import keep_results
 from fedbus.tools.sites.run_feed import RunFeed, RunRewoundError
 from fedbus.tools.sites.run_objects import ObjectDownloader
+from fedbus.tools.sites.run_worker import RunWorker
+from fedbus.tools.sites.score_lines import round_line
 from fedbus.tools.sites.split_history import choose_split
 from fedbus.tools.sites.study import describe_study, joined_line
 from fedbus.tools.sites.study_book import INEXACT, OPEN
@@ -63,8 +60,6 @@ from fedbus.tools.sites.study_request import run_request
 
 WORK = ".work-"
 """Start of the name of a run's private folder. It exists from the site's consent until the model is exported."""
-REMIND_EVERY_S = 60.0
-"""Seconds after which the site logs that a step is still running. The interval then doubles."""
 CHECK_EVERY_S = 0.5
 """Seconds between two checks whether a task that waits for its event is revoked."""
 _MAX_COLUMN_NAME = 200
@@ -99,8 +94,7 @@ class FollowedRun:
         self._run = run
         self._objects = ObjectDownloader(site, self._check_active)
         self._stage = _Stage.PREPARING
-        self._busy = asyncio.Lock()
-        """Lets only one thread at a time work for this run."""
+        self._worker = RunWorker(run, self._check_active)
         self._decided = asyncio.Event()
         """Is set once ``train`` can accept or refuse a task: the site has joined the run, has left it, or waits."""
         self._waiting: RunWaiting | None = None
@@ -203,7 +197,7 @@ class FollowedRun:
 
     async def _take_part(self) -> None:
         """Go through the five steps. A run that has finished while the site was away needs only the first and last."""
-        run = await self._in_thread("reading the study", self._read_study)
+        run = await self._worker.do("reading the study", self._read_study)
         consent = await self._enter_request(run)
         self._consent = consent
         version = await self._await_permission(consent)
@@ -242,10 +236,10 @@ class FollowedRun:
     async def _enter_request(self, run: SiteRun) -> Consent:
         """Record the request for the operator. Raise SiteProblemError if the site's privacy budget rules it out."""
         site = self._site
-        request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
+        request = await self._worker.do("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
         if site.book.asks and self.feed.finished is None:
             # With --no-ask, the site reads its rows at once anyway, and records its cells then.
-            cells = await self._in_thread("reading the data", partial(cells_to_approve, site.setup, run))
+            cells = await self._worker.do("reading the data", partial(cells_to_approve, site.setup, run))
             if cells is not None:
                 request.small_cells = [*cells.small]
                 request.misfits = [*cells.invalid_values]
@@ -290,7 +284,7 @@ class FollowedRun:
     async def _read_data(self, version: DataVersion, run: SiteRun) -> Participant:
         """Read the data for the run. If the files change meanwhile, raise PausedError in place of any other error."""
         try:
-            self._participant = await self._in_thread("reading the data", partial(self._open, run))
+            self._participant = await self._worker.do("reading the data", partial(self._open, run))
         except Exception:
             await self._check_unchanged(version)
             raise
@@ -349,7 +343,7 @@ class FollowedRun:
 
     async def _join(self, participant: Participant) -> None:
         """Log what the study does, and tell the coordinator that the site takes part."""
-        for line in await self._in_thread("reading the study", partial(describe_study, participant.run)):
+        for line in await self._worker.do("reading the study", partial(describe_study, participant.run)):
             log.info("%s: %s", self._run, line)
         if participant.run.started.config.is_study and (cells := participant.own_cells):
             # The report refers to this log for the causes of a refusal.
@@ -397,11 +391,7 @@ class FollowedRun:
         except TaskGivenUpError:
             return
         await self._site.gateway.send(measured.message, self.check_consent)
-        if measured.message.event.problem == "last_only":
-            # A run with noise scores only its last model, to save privacy budget.
-            log.info("%s: round %d is done", self._run, number)
-        else:
-            log.info("%s: round %d at this site: %s", self._run, number, _round_in_words(measured))
+        log.info("%s: %s", self._run, round_line(measured))
 
     async def train(self, task: TaskAssigned, check: Callable[[], None]) -> TaskUpload:
         """Train a task, and mask its update if the run is protected. ``check`` raises once the task is revoked.
@@ -490,31 +480,9 @@ class FollowedRun:
             if self._participant is None:
                 # The export sends nothing to the coordinator, so it may also read data that are not usable for
                 # releases.
-                self._participant = await self._in_thread("reading the data", partial(self._open, run))
-            await self._export(self._participant)
-            if finished.status == "completed" and self.feed.newest_model:
-                await self._log_own_scores(self._participant, self.feed.newest_model)
+                self._participant = await self._worker.do("reading the data", partial(self._open, run))
+            await keep_results(self.feed, self._participant, self._worker)
         shutil.rmtree(self._work_folder, ignore_errors=True)
-
-    async def _export(self, participant: Participant) -> None:
-        is_study = participant.run.started.config.is_study
-        try:
-            folders = await self._in_thread("the export", partial(export_models, self.feed.events, participant))
-        except OutputTakenError as error:
-            # The work folder stays, so the next start repeats the export. A site cannot choose another place for it.
-            message = f"the {'report' if is_study else 'model'} was not saved: {error.message}"
-            raise SiteProblemError(
-                "failed", message, hint="move what is in the way, and start the site again"
-            ) from None
-        for number, folder in folders.items():
-            result = "the report" if is_study else f"the model of round {number}"
-            log.info("%s: %s is in %s", self._run, result, folder)
-
-    async def _log_own_scores(self, participant: Participant, model: Ref) -> None:
-        """Log the scores without noise, if the site has a privacy budget and has therefore sent only noisy ones."""
-        scores = await self._in_thread("scoring", partial(participant.own_scores, model))
-        for name, score in scores.items():
-            log.info("%s: exact scores that stay here, %s: %s", self._run, name, _in_words(score))
 
     # Shared by all steps
 
@@ -529,62 +497,16 @@ class FollowedRun:
         if self.problem is None and self._stage is not _Stage.OUTDATED:
             if not isinstance(error, FedbusError | MemoryError):
                 log.error("%s: unexpected error", self._run, exc_info=error)
-            self.problem = _as_problem(error)
+            self.problem = as_problem(error)
         self.feed.changed.set()
 
     async def _compute[T](self, step: str, work: Callable[[], T]) -> T:
         """Return a release for the coordinator. Raise PausedError if own code may have read a changed file for it."""
-        result = await self._in_thread(step, work)
+        result = await self._worker.do(step, work)
         if self._version and self._version.is_read_by_code:
             await self._check_unchanged(self._version)
         return result
 
-    async def _in_thread[T](self, step: str, work: Callable[[], T]) -> T:
-        """Do slow work outside of the event loop. The log names ``step`` if it takes minutes."""
-
-        async def remind() -> None:
-            began = time.monotonic()
-            while True:
-                await asyncio.sleep(max(REMIND_EVERY_S, time.monotonic() - began))
-                log.info("%s: %s has taken %.0f min so far", self._run, step, (time.monotonic() - began) / 60)
-
-        async with self._busy, background(remind()):
-            self._check_active()
-            return await asyncio.to_thread(work)
-
     def _check_active(self) -> None:
         if self._has_left or self.problem:
             raise TaskGivenUpError("the site has left the run")
-
-
-def _as_problem(error: Exception) -> SiteProblemError:
-    """Convert any error into a problem, whose kind the coordinator may learn."""
-    match error:
-        case SiteProblemError():
-            return error
-        case ProtectionRefusedError() | StatementError():
-            return SiteProblemError("unprotected", error.message, hint=error.hint)
-        case MemoryError():
-            return memory_problem("this run")
-        case FedbusError():
-            return SiteProblemError("failed", error.message, hint=error.hint)
-    return SiteProblemError("failed", f"{type(error).__name__}: {error}")
-
-
-def _round_in_words(measured: SiteScores) -> str:
-    """Describe a round's scores for the log."""
-    parts = []
-    if measured.score:
-        parts.append(_in_words(measured.score))
-    if measured.alone:
-        parts.append(f"local-only: {_in_words(measured.alone)}")
-    if problem := measured.message.event.problem:
-        parts.append(f"no scores are sent, because {PROBLEMS[problem]}")
-    return "; ".join(parts)
-
-
-def _in_words(score: Score) -> str:
-    parts = [score.metric.named(score.value)] if score.value is not None else []
-    others = {"loss": score.loss, "AUC": score.auc, **score.metrics}
-    parts += [f"{name} {value:.4g}" for name, value in others.items() if value is not None]
-    return ", ".join(parts)

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.events import ModelPublished, RunFinished, UserE
 from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.runtime.gateway_connection import FeedEvent
 from fedbus.bus.memory.log import EventLog
-from fedbus.tools.sites import followed_run
+from fedbus.tools.sites import followed_run, run_end
 from fedbus.tools.sites.consent import PausedError
 from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataVersion
@@ -103,8 +103,8 @@ class Site:
 
 @pytest.fixture
 def export(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    monkeypatch.setattr(followed_run, "export_models", Mock(return_value={}))
-    return followed_run.export_models
+    monkeypatch.setattr(run_end, "export_models", Mock(return_value={}))
+    return run_end.export_models
 
 
 @pytest.fixture
