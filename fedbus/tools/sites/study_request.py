@@ -259,6 +259,25 @@ def _minimum_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:
         )
 
 
+def _group_lines(min_count: int) -> Iterator[str]:
+    """Describe how the groups of ``photos/kept_groups.py`` protect photos, and what their sums still reveal."""
+    if min_count == 1:
+        yield (
+            "reveals: single photos' vectors and classes, because --min-count 1 forms no groups. Whoever has the sums "
+            "can test whether a given photo is among them, and may reconstruct what it shows"
+        )
+        return
+    yield (
+        f"groups: each photo's vector is replaced by the mean of a group of at least {min_count} similar photos "
+        "(--min-count). A photo keeps its group in all rounds and runs, and new photos wait until they fill one"
+    )
+    yield (
+        "reveals: how frequent each class is, even one with a single photo, and each group's average content and "
+        "classes. No single photo's vector follows from the sums or their differences. Whoever has a photo may still "
+        "find signs that it is among them, and a crafted encoder or teacher can single out any"
+    )
+
+
 def _revealed_line(run: SiteRun) -> str:
     """Describe what class sums reveal. The Gram matrix of fewer vectors than features spans exactly these vectors."""
     # ``step.features`` is the shape of the encoder's vector for one example.
