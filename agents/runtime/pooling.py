@@ -22,6 +22,7 @@ from fedbus.agents.core.schemas.measures import LOSS
 from fedbus.agents.core.schemas.real_users import PROBLEMS, UserSums
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.side_by_side import pooled_side_by_side
 from fedbus.bus.interface import Objects, put_document
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
@@ -48,6 +49,8 @@ async def pooled_evaluation(
     Raises:
         ObjectMissingError, ObjectCorruptError: a user's sums are lost.
     """
+    if started.config.teaches_sites:
+        return _of_taught_sites(evaluations)
     run = started.run
     config = started.config
     number = evaluations[0].round
@@ -75,6 +78,24 @@ async def pooled_evaluation(
         event = _under_minimum(event, config, classes, base, updated)
     # In a fit, the sites also compare predicted and observed outcomes.
     return event.model_copy(update={"calibration": pooled_calibration(updated.calibration)}) if config.fit else event
+
+
+def _of_taught_sites(evaluations: Sequence[UserEvaluated]) -> ModelEvaluated | EvaluationFailed:
+    """Return the evaluation from the sites' counts for three models. It has no score that mixes their measures."""
+    first = evaluations[0]
+    by_site = {event.user: event.side_by_side for event in evaluations if event.side_by_side}
+    if not by_site:
+        return _failure(first, "no scores", evaluations)
+    return ModelEvaluated(
+        run=first.run,
+        round=first.round,
+        model=first.model,
+        images=sum(counts.photos for counts in by_site.values()),
+        base=Score(),
+        updated=Score(),
+        users=tuple(sorted(by_site)),
+        side_by_side=pooled_side_by_side(by_site),
+    )
 
 
 def _under_minimum(

@@ -223,6 +223,13 @@ class HeadMemory:
             raise ObjectCorruptError(f"the server state has no class sums: {error}") from None
 
 
+def weighted_head(features: Floats, weights: Floats) -> Floats:
+    """Return the head [classes, features] that a run solves from examples with these weights [examples, classes]."""
+    shape = HeadShape(weights.shape[1], features.shape[1])
+    memory = HeadMemory.first(shape).with_total(ClassSums.weighted(features, weights, with_gram=True), 1)
+    return memory.model(shape.classes * shape.features, may_have_weights=True).reshape(shape).astype(np.float64)
+
+
 def _accepted(parts: Parts) -> Parts:
     return parts.compress(~parts["is_doubted"])
 

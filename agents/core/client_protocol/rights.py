@@ -224,5 +224,5 @@ def shown_line(grant: Grant, line: dict[str, Any]) -> dict[str, Any]:
 def is_unpooled(message: BusMessage) -> bool:
     """Return whether a model or its scores rest on a single user, so that they are that user's figures."""
     if isinstance(message, events.ModelEvaluated):
-        return 0 < len(message.users) < FEWEST_POOLED
+        return any(0 < len(sites) < FEWEST_POOLED for sites in message.pools)
     return isinstance(message, events.ModelPublished) and message.updates < FEWEST_POOLED

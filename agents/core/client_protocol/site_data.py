@@ -56,5 +56,5 @@ class SiteDataIndex:
 def _has_numbers(data: UserJoined | UpdateSubmitted | UserEvaluated) -> bool:
     """Return False for an event that only says why a site sends nothing."""
     if isinstance(data, UserEvaluated):
-        return bool(data.score or data.sums or data.description)
+        return bool(data.score or data.sums or data.description or data.side_by_side)
     return isinstance(data, UpdateSubmitted) or data.problem is None or data.fit is not None

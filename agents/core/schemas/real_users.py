@@ -78,6 +78,7 @@ Problem = Literal[
     "revoked",
     "kept",
     "too_few",
+    "few_labels",
     "no_evaluate",
     "one_class",
     "no_events",
@@ -116,6 +117,7 @@ PROBLEMS: dict[Problem, str] = {
     "revoked": "its invitation is revoked or has expired",
     "kept": "it keeps its scores to itself",
     "too_few": "it has too few held-out examples to share scores, or its own code reports too few",
+    "few_labels": "it has fewer photos with a label or a guess than its --min-count",
     "no_evaluate": "its code has no function evaluate",
     # These concern a fit. An event is the observed outcome in a survival model. A site's rules are its limits on what
     # the sums may reveal, such as --min-count, the fewest rows that a figure may describe.

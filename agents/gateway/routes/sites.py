@@ -141,6 +141,9 @@ class SitePaths:
         model = await self._model_to_evaluate(started, event)
         if event.model != model.sha256:
             raise InvalidRequestError(f"round {event.round} has another model")
+        of_other_kind = sums if started.config.teaches_sites else event.side_by_side
+        if of_other_kind is not None:
+            raise InvalidRequestError("the run takes another kind of scores")
         if sums is not None:
             dataset = await self._driver.documents.dataset_of(event.run)
             classes = dataset.classes if dataset else ()

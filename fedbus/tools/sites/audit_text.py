@@ -96,6 +96,8 @@ def _scores_text(event: dict[str, Any]) -> str:
         return ""
     if event.get("problem"):
         what = f"no scores, because {PROBLEMS[event['problem']]}"
+    elif counts := event.get("side_by_side"):
+        what = f"the {counts['measure']} of three models on {number_of(counts['photos'], 'photos')}"
     else:
         what = f"scores on {number_of(event.get('examples') or 0, 'examples')}"
     description = "; sent each column's counts, mean and standard deviation" if event.get("description") else ""

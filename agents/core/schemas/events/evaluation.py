@@ -12,6 +12,7 @@ from fedbus.agents.core.schemas.fits import Calibration, RowsDescription
 from fedbus.agents.core.schemas.real_users import Problem, UserSums
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, Count, Halves, Score, UnseenCounts
 from fedbus.agents.core.schemas.run_config import CriterionText
+from fedbus.agents.core.schemas.side_by_side import MOST_SCORED_PHOTOS, PHOTO_MEASURES, PooledSideBySide, SideBySide
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.bus.schemas.payload import GATEWAY, Document, Upgrades
 from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, ShortText, optional
@@ -34,6 +35,9 @@ class UserEvaluated(UserPayload):
     description: RowsDescription | None = optional(
         None, "only for the last model of a fit without secure aggregation: its rows"
     )
+    side_by_side: SideBySide | None = optional(
+        None, "only if a teacher labels the sites' photos, and in place of all other figures"
+    )
 
     def public(self) -> Self:
         """Keep only that the user has answered, and the reference that garbage collection needs."""
@@ -50,14 +54,17 @@ class SiteEvaluation(Frozen):
     @model_validator(mode="after")
     def _has_sums_or_problem(self) -> Self:
         event = self.event
-        if self.sums:
+        if event.side_by_side:
+            figures = (self.sums, event.examples, event.score, event.alone, event.description, event.problem)
+            is_consistent = not any(figures) and event.side_by_side.photos <= MOST_SCORED_PHOTOS
+        elif self.sums:
             examples = sum(part.examples for part in self.sums.parts)
             is_consistent = event.score is not None and event.problem is None and event.examples == examples
         else:
             is_consistent = event.score is None and event.problem is not None and event.examples == 0
         # Only the gateway may set the reference.
         if event.sums or not is_consistent:
-            raise ValueError("an evaluation has a problem, or a score with the sums of as many examples")
+            raise ValueError("an evaluation has a problem, side_by_side, or a score with the sums of as many examples")
         return self
 
 
@@ -109,6 +116,16 @@ class ModelEvaluated(RoundPayload):
         None,
         "only in fits, whose newest model counts as the best: groups of test rows; empty before the last model",
     )
+    side_by_side: Annotated[tuple[PooledSideBySide, ...], Field(max_length=len(PHOTO_MEASURES))] = optional(
+        (),
+        "only if a teacher labels the sites' photos: the sites' counts, added up for each measure; base and updated "
+        "are then empty, because the labels differ between rounds",
+    )
+
+    @property
+    def pools(self) -> tuple[tuple[str, ...], ...]:
+        """The sites behind each of the figures that are pooled separately."""
+        return tuple(pool.users for pool in self.side_by_side) or (self.users,)
 
     @model_validator(mode="after")
     def _is_complete(self) -> Self:

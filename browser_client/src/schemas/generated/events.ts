@@ -67,6 +67,7 @@ export const PROBLEMS = {
   revoked: 'its invitation is revoked or has expired',
   kept: 'it keeps its scores to itself',
   too_few: 'it has too few held-out examples to share scores, or its own code reports too few',
+  few_labels: 'it has fewer photos with a label or a guess than its --min-count',
   no_evaluate: 'its code has no function evaluate',
   inexact: 'it has small cells for its operator to approve, or doubtful values for the analyst to settle',
   one_class: 'all its rows have the same class',
@@ -239,6 +240,17 @@ export type UnseenCounts = Checked<typeof UnseenCounts>;
 export const CalibrationGroup = record({ outcome: integer(0), rows: integer(0), predicted: real, observed: real });
 export type CalibrationGroup = Checked<typeof CalibrationGroup>;
 
+/** The sums of all sites with the same measure. */
+export const PooledSideBySide = record({
+  measure: literal('accuracy', 'agreement'),
+  photos: integer(0),
+  teacher: integer(0),
+  own: integer(0),
+  shared: integer(0),
+  users: list(text(), 1),
+});
+export type PooledSideBySide = Checked<typeof PooledSideBySide>;
+
 /** The evaluator measured a model on the test examples, and compared it with the run's base model. */
 export const ModelEvaluated = record({
   run: text(),
@@ -256,6 +268,7 @@ export const ModelEvaluated = record({
   evaluator: optional(text()),
   runtime: optional(text()),
   calibration: optional(list(CalibrationGroup)),
+  side_by_side: withDefault(list(PooledSideBySide), []),
 });
 export type ModelEvaluated = Checked<typeof ModelEvaluated>;
 
@@ -583,6 +596,16 @@ export type Characteristic = Checked<typeof Characteristic>;
 export const RowsDescription = record({ rows: integer(0), incomplete: integer(0), lines: list(Characteristic) });
 export type RowsDescription = Checked<typeof RowsDescription>;
 
+/** How many of the same photos three models assign to the class of their label. */
+export const SideBySide = record({
+  measure: literal('accuracy', 'agreement'),
+  photos: integer(0),
+  teacher: integer(0),
+  own: integer(0),
+  shared: integer(0),
+});
+export type SideBySide = Checked<typeof SideBySide>;
+
 /** A real user has measured a round's model on its own test examples, or there is a reason why it has not. */
 export const UserEvaluated = record({
   run: text(),
@@ -593,6 +616,7 @@ export const UserEvaluated = record({
   alone: optional(Score),
   problem: optional(text()),
   description: optional(RowsDescription),
+  side_by_side: optional(SideBySide),
 });
 export type UserEvaluated = Checked<typeof UserEvaluated>;
 

@@ -41,7 +41,7 @@ def described_site(data: Payload) -> str | None:
     match data:
         case UserJoined() if data.examples or data.held_out or data.doubts or data.fit:
             return data.user
-        case UserEvaluated() if data.score or data.alone or data.description:
+        case UserEvaluated() if data.score or data.alone or data.description or data.side_by_side:
             return data.user
         case UpdateRejected() if data.attempt != EXCUSED and data.code != "refused":
             # This rejects a real update, and does not just abandon a task. Its reason can state the update's norm.
@@ -108,12 +108,12 @@ class Fates:
     def _pools_only(self, sites: set[str], data: Payload) -> bool:
         """Return whether an evaluation contains a score pooled from withdrawn sites only, and so describes them.
 
-        Every evaluation repeats the score of round 0. If that one is affected, this method remembers the run, and
-        returns True for all its later evaluations.
+        Without ``side_by_side``, every evaluation repeats the score of round 0. If that one is affected, this method
+        remembers the run, and returns True for all its later evaluations.
         """
         if not isinstance(data, ModelEvaluated):
             return False
-        is_theirs = sites.issuperset(data.users)
-        if is_theirs and data.round == 0:
+        is_theirs = any(map(sites.issuperset, data.pools))
+        if is_theirs and data.round == 0 and not data.side_by_side:
             self._without_scores.add(data.run)
         return is_theirs or data.run in self._without_scores

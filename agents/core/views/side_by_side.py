@@ -1,0 +1,64 @@
+"""Put the scores of three models on the same photos into words, for a site's log, the terminal and READMEs.
+
+``browser_client/src/runs/side_by_side.ts`` does the same for the dashboard.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.schemas.side_by_side import SideBySide
+from fedbus.agents.core.views.chance import shown_change, verdict_on
+from fedbus.data.wording import listed, number_of
+
+AGREEMENT_CAVEAT = (
+    "Agreement is not accuracy: it counts how often a model repeats a site's present labels and guesses. That favours "
+    "the own model, which has learnt them, and without labels the teacher."
+)
+HOW_TO_GET_ACCURACY = "For accuracy, label the test photos on the site's review page, or add photos in test/CLASS/."
+MOST_NAMED_CLASSES = 10
+
+
+def share_text(hits: int, counts: SideBySide) -> str:
+    """Format the score of the model with so many hits."""
+    return ACCURACY.text(hits / counts.photos)
+
+
+def basis_text(counts: SideBySide) -> str:
+    """Return a text such as "accuracy on 40 test photos"."""
+    noun = "test photos" if counts.measure == "accuracy" else "training photos"
+    return f"{counts.measure} on {number_of(counts.photos, noun)}"
+
+
+def figures_text(counts: SideBySide) -> str:
+    """Return a text such as "accuracy on 40 test photos: teacher 75.0%, own model 80.0%, shared model 95.0%"."""
+    models = {"teacher": counts.teacher, "own model": counts.own, "shared model": counts.shared}
+    return f"{basis_text(counts)}: {', '.join(f'{name} {share_text(hits, counts)}' for name, hits in models.items())}"
+
+
+def gain_text(counts: SideBySide) -> str:
+    """Return a sentence on what the shared model has gained, or "" for agreement, which cannot show that."""
+    if counts.measure == "agreement":
+        return ""
+    over_teacher = _lead(counts, counts.teacher, "the teacher")
+    over_own = _lead(counts, counts.own, "the own model")
+    return f"The shared model is {over_teacher}, and {over_own}."
+
+
+def _lead(counts: SideBySide, hits: int, rival: str) -> str:
+    before = hits / counts.photos
+    after = counts.shared / counts.photos
+    verdict = verdict_on(ACCURACY, before, after, counts.photos)
+    if verdict == "unclear":
+        return f"within chance of {rival}"
+    points = 100 * abs(shown_change(ACCURACY, before, after))
+    return f"{points:.1f} points {'above' if verdict == 'gain' else 'below'} {rival}"
+
+
+def unconfirmed_text(names: Sequence[str]) -> str:
+    """Return a sentence on the classes that no owner has given to a photo, or "" if there are none."""
+    if not names:
+        return ""
+    named = listed(names, MOST_NAMED_CLASSES)
+    return f"Classes that nobody has confirmed with a label, so that they rest on the teacher alone: {named}."
