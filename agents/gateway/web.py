@@ -30,11 +30,12 @@ from fedbus.agents.gateway.routes.websocket import ClientSocket
 from fedbus.agents.gateway.transport.access import aborted_with_token, public
 from fedbus.agents.gateway.transport.cross_origin import CrossOrigin
 from fedbus.agents.gateway.transport.host_guard import HostGuard, own_names
-from fedbus.agents.gateway.transport.request_body import Handler
-from fedbus.agents.gateway.transport.security_headers import WithHeaders, headers_for
-from fedbus.agents.gateway.transport.static_files import dashboard_route
+from fedbus.agents.gateway.transport.security_headers import headers_for
 from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.metrics import Telemetry
+from fedbus.agents.runtime.request_body import Handler
+from fedbus.agents.runtime.response_headers import WithHeaders
+from fedbus.agents.runtime.static_files import dashboard_route
 from fedbus.bus.errors import BrokerUnavailableError
 from fedbus.bus.manual import manual_pages
 from fedbus.bus.process.tasks import background

@@ -5,7 +5,8 @@ main fedbus, or an *edge*, which has its own broker, labeller and gateway. Start
 decisions of the rules.
 
 - Following the stream: ``live_agent``, ``event_loop``, ``start_position`` and ``foreign_events``.
-- An agent's process: ``process``, ``settings``, ``environment_checks``, ``crash_points`` and ``web``.
+- An agent's process: ``process``, ``settings``, ``environment_checks`` and ``crash_points``.
+- Serving HTTP: ``web``, ``request_body``, ``response_headers`` and ``static_files``.
 - Monitoring: ``heartbeats``, ``health``, ``storage``, ``metrics``, ``metric_values`` and ``round_gauges``.
 - Finding an instance: ``connection`` and ``gateway_file``.
 - Reaching a gateway: ``address``, ``gateway_connection``, ``connection_failures``, ``proxy_rule`` and ``network``.

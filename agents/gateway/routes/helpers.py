@@ -35,7 +35,7 @@ from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.routes.party_responses import HelperMessageError, error_response
 from fedbus.agents.gateway.routes.run_polling import when_changed
 from fedbus.agents.gateway.transport.access import GRANT, refusal
-from fedbus.agents.gateway.transport.request_body import Handler, read_bytes
+from fedbus.agents.runtime.request_body import Handler, read_bytes
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, find_data, reference_to
 from fedbus.bus.process.crash_points import crash_point

@@ -5,7 +5,7 @@ from __future__ import annotations
 from starlette.responses import PlainTextResponse, Response
 
 from fedbus.agents.core.privacy.seals import StatementError
-from fedbus.agents.gateway.transport.request_body import InvalidRequestError
+from fedbus.agents.runtime.request_body import InvalidRequestError
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 
 

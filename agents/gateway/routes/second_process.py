@@ -20,7 +20,7 @@ from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.seats import Holder
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT, address_of, process_of
-from fedbus.agents.gateway.transport.request_body import Handler
+from fedbus.agents.runtime.request_body import Handler
 from fedbus.bus.process.logs import escaped
 
 IN_FLIGHT_S = 2.0

@@ -34,8 +34,8 @@ from fedbus.agents.gateway.routes.party_responses import error_response
 from fedbus.agents.gateway.routes.run_polling import when_changed
 from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.agents.gateway.transport.access import GRANT
-from fedbus.agents.gateway.transport.request_body import Handler, InvalidRequestError, read_body, read_bytes
 from fedbus.agents.runtime.pooling import scored_classes
+from fedbus.agents.runtime.request_body import Handler, InvalidRequestError, read_body, read_bytes
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, newest_data, reference_to
 from fedbus.bus.schemas.buckets import SITE_RESULTS, UPDATES

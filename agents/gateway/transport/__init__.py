@@ -4,6 +4,5 @@ Start with ``access``, which checks tokens. Before that, a request passes ``secu
 ``cross_origin``.
 
 ``uvicorn_protocols`` applies the ``connection_limits`` to each socket. If there are too many, a new connection *evicts*
-an older one, which ``socket_eviction`` chooses. ``request_body``, ``byte_ranges`` and ``static_files`` serve the
-handlers.
+an older one, which ``socket_eviction`` chooses. ``byte_ranges`` serves the handlers.
 """

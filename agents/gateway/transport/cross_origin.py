@@ -30,11 +30,6 @@ CLIENT_PATHS = re.compile(
     r"/objects/[^/]+|/me|/runs|/runs/[^/]+/(events|model|preview|receipts/[0-9]+|schema|standardisation)|/ws"
 )
 """The paths that pages of allowed origins may read."""
-PUBLIC_HEADERS = {"Access-Control-Allow-Origin": "*", "Cross-Origin-Resource-Policy": "cross-origin"}
-"""Headers that let every page load a file, also a page with cross-origin isolation.
-
-``CLIENT_PATHS`` need no such resource policy, because browsers apply it only to requests without CORS.
-"""
 PREFLIGHT_S = 7_200
 """Seconds for which a browser may reuse the response to a preflight request. Chromium allows no more."""
 SHOWN_ORIGIN = 100

@@ -17,7 +17,7 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, Response
 
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.gateway.transport.request_body import Body, read_body, read_bytes
+from fedbus.agents.runtime.request_body import Body, read_body, read_bytes
 from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus

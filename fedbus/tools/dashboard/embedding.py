@@ -16,8 +16,8 @@ from starlette.responses import JSONResponse, Response
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.origins import page_origin
 from fedbus.agents.gateway.transport.access import GRANT
-from fedbus.agents.gateway.transport.request_body import Body, InvalidRequestError, read_body
 from fedbus.agents.runtime.network import is_loopback
+from fedbus.agents.runtime.request_body import Body, InvalidRequestError, read_body
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 from fedbus.tools.dashboard.run_control import RunControl
 from fedbus.tools.run_control.accountability import store_token

@@ -16,7 +16,7 @@ from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.schemas.research import InvitedSites, OwnRuns, Study
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
-from fedbus.agents.gateway.transport.request_body import Handler, InvalidRequestError
+from fedbus.agents.runtime.request_body import Handler, InvalidRequestError
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.temporary_folders import temporary_folder

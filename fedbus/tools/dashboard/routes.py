@@ -12,7 +12,7 @@ from fedbus.agents.core.client_protocol.rights import Kind
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import aborted_with_token
-from fedbus.agents.gateway.transport.request_body import Handler, reporting_errors
+from fedbus.agents.runtime.request_body import Handler, reporting_errors
 from fedbus.tools.dashboard.data_control import DataControl
 from fedbus.tools.dashboard.data_folder import DataUnknownError
 from fedbus.tools.dashboard.downloads import Downloads, FileName

@@ -21,7 +21,7 @@ from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
-from fedbus.agents.gateway.transport.request_body import Body, InvalidRequestError, read_body
+from fedbus.agents.runtime.request_body import Body, InvalidRequestError, read_body
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, MalformedSubjectError

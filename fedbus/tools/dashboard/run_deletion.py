@@ -9,7 +9,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedbus.agents.gateway.transport.access import GRANT
-from fedbus.agents.gateway.transport.request_body import Body, read_body
+from fedbus.agents.runtime.request_body import Body, read_body
 from fedbus.bus.client import Bus
 from fedbus.tools.dashboard.data_control import DataControl
 from fedbus.tools.dashboard.run_control import RunControl

@@ -19,7 +19,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.research import Study
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.gateway.transport.request_body import InvalidRequestError
+from fedbus.agents.runtime.request_body import InvalidRequestError
 from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.interface import JSON_TYPE, reference_to

@@ -8,7 +8,7 @@ from starlette.responses import JSONResponse, Response
 
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.gateway.transport.access import GRANT
-from fedbus.agents.gateway.transport.request_body import Body, read_body
+from fedbus.agents.runtime.request_body import Body, read_body
 from fedbus.bus.schemas.values import Name
 from fedbus.tools.dashboard.run_control import RunControl
 from fedbus.tools.run_control.undo import go_back, take_out

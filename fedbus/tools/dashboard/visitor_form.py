@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.visitors import MAX_PLACES
-from fedbus.agents.gateway.transport.request_body import Body
+from fedbus.agents.runtime.request_body import Body
 from fedbus.data.class_descriptions import classes_in_json
 from fedbus.data.errors import ClassNamesError
 from fedbus.tools.starting.request import RunRequest

@@ -13,8 +13,8 @@ from starlette.responses import JSONResponse, Response
 
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
-from fedbus.agents.gateway.transport.request_body import InvalidRequestError, read_body
 from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.runtime.request_body import InvalidRequestError, read_body
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.tools.dashboard.data_jobs import DataJobs, JobRequest, run_process

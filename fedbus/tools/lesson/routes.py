@@ -24,8 +24,8 @@ from fedbus.agents.core.client_protocol.rate_limits import WrongTokens
 from fedbus.agents.core.client_protocol.rights import Kind
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT, address_of, public, refusal
-from fedbus.agents.gateway.transport.request_body import Handler, read_body, read_bytes, reporting_errors
 from fedbus.agents.runtime.network import network_addresses
+from fedbus.agents.runtime.request_body import Handler, read_body, read_bytes, reporting_errors
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
 from fedbus.tools.lesson import messages
 from fedbus.tools.lesson.classroom import LessonError

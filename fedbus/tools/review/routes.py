@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
-from fedbus.agents.gateway.transport.request_body import InvalidRequestError, read_body
+from fedbus.agents.runtime.request_body import InvalidRequestError, read_body
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.errors import LabelListError

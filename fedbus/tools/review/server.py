@@ -15,10 +15,10 @@ from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
 from starlette.types import ASGIApp
 
-from fedbus.agents.gateway.transport.request_body import reporting_errors
-from fedbus.agents.gateway.transport.security_headers import SECURITY_HEADERS, WithHeaders
-from fedbus.agents.gateway.transport.static_files import DashboardFiles
 from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
+from fedbus.agents.runtime.request_body import reporting_errors
+from fedbus.agents.runtime.response_headers import SECURITY_HEADERS, WithHeaders
+from fedbus.agents.runtime.static_files import DashboardFiles
 from fedbus.agents.runtime.web import Listener, listening, serving
 from fedbus.bus.errors import PortTakenError
 from fedbus.bus.process.folder_locks import LOCK_PREFIX

@@ -14,9 +14,9 @@ import pytest_asyncio
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted, UpdateSubmitted
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.gateway.transport.request_body import MAX_BODY
 from fedbus.agents.labeller import service as labeller
 from fedbus.agents.runtime.process import sending_heartbeats
+from fedbus.agents.runtime.request_body import MAX_BODY
 from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.broker.server import embedded_server

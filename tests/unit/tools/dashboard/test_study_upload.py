@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.schemas.research import Study
-from fedbus.agents.gateway.transport.request_body import InvalidRequestError
+from fedbus.agents.runtime.request_body import InvalidRequestError
 from fedbus.tools.dashboard.study_upload import MAX_DOCUMENT_BYTES, MAX_STUDY_BYTES, StudyUpload
 from tests.support.builders import ANY_REF, BASE, BASE_REF, ref_of
 from tests.support.code_study import CONFIG, DATASET, MANIFEST, WEIGHTS

@@ -9,8 +9,8 @@ import pandas as pd
 import pytest
 
 from fedbus.agents.core.schemas.fits import MAX_REMARKED_ANALYSES
-from fedbus.agents.gateway.transport.request_body import MAX_BODY
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.runtime.request_body import MAX_BODY
 from fedbus.statistics.studies.limits import MAX_ANALYSES, MAX_STUDY_ROUNDS
 from fedbus.statistics.studies.model import first_model
 from fedbus.statistics.studies.plan import StudyPlan

@@ -18,8 +18,9 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.access import MAX_SITE_STREAMS, Access, aborted_with_token, public
 from fedbus.agents.gateway.transport.cross_origin import CrossOrigin, OriginRule
 from fedbus.agents.gateway.transport.host_guard import HostGuard, own_names
-from fedbus.agents.gateway.transport.request_body import Body, InvalidRequestError, read_body
-from fedbus.agents.gateway.transport.security_headers import WithHeaders, headers_for
+from fedbus.agents.gateway.transport.security_headers import headers_for
+from fedbus.agents.runtime.request_body import Body, InvalidRequestError, read_body
+from fedbus.agents.runtime.response_headers import WithHeaders
 from fedbus.bus.schemas.tokens import TokenRole, new_token, operators_token
 from tests.support.builders import START
 

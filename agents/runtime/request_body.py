@@ -1,4 +1,4 @@
-"""Check the bodies of POST requests for the gateway's handlers: their content type, their size and their JSON.
+"""Check the bodies of POST requests: their content type, their size and their JSON.
 
 A handler lets the errors rise, and ``reporting_errors`` turns them into responses.
 """

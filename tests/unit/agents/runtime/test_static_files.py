@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from starlette.applications import Starlette
 
-from fedbus.agents.gateway.transport.static_files import dashboard_route
+from fedbus.agents.runtime.static_files import dashboard_route
 
 BINARY = bytes(range(256)) * 1000
 
