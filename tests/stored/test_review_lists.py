@@ -57,9 +57,9 @@ def test_several_may_open_it_at_once(labels: LabelList) -> None:
 
 
 def test_a_later_format_is_refused_untouched(labels: LabelList, tmp_path: Path) -> None:
-    execute(labels.store_path, "PRAGMA user_version = 2")
+    execute(labels.store_path, "PRAGMA user_version = 3")
     before = contents(labels.path.parent)
-    with pytest.raises(LaterFormatError, match="has format 2"):
+    with pytest.raises(LaterFormatError, match="has format 3"):
         corrections_for(dataset_of(tmp_path / "users", random_photos(12)), print)
     with pytest.raises(LaterFormatError):
         Run(tmp_path / NAME / "train", tmp_path / "out")

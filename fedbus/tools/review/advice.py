@@ -27,6 +27,7 @@ class Adviser:
     """All about a listed run that does not depend on corrections. Get it from ``adviser_of``.
 
     Attributes:
+        tests: the test photos. They have no part in the advice.
         runners_up: for each entry, the labeller's next classes, the likeliest first.
     """
 
@@ -34,6 +35,7 @@ class Adviser:
         self.listing = store.listing()
         self.run = store.run()
         self.entries = store.entries()
+        self.tests = store.tests()
         by_photo = store.answers()
         answers = [by_photo[entry.photo] for entry in self.entries]
         self.runners_up = [self._runners_up(answer) for answer in answers]

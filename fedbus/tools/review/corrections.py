@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import cached_property
-from pathlib import PurePosixPath
 
 from PIL import Image
 
-from fedbus.data.class_names import ClassLookup, FolderLookup
+from fedbus.data.class_names import ClassLookup
 from fedbus.data.dataset import Dataset, StoredImages
-from fedbus.data.wording import Note, listed, number_of
+from fedbus.data.wording import Note, number_of
+from fedbus.tools.review.given_labels import GivenLabels, follow_moves
 from fedbus.tools.review.known_photos import other_lists
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.photos import Recogniser, photo_id, thumbnail_of
@@ -42,31 +42,16 @@ def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:
         photos = finder.photos
         with store.locked():
             carried = _carry_over(store, finder)
-            _follow_moves(store, dataset, photos, note)
+            sources = [entry.source for entry in dataset.manifest.entries]
+            follow_moves(store, dataset.classes, photos, sources, note)
         labels.write_file(store, read, note)
-        corrected = {photo: newest.label for photo, newest in store.corrections().items() if newest.label}
-        files = store.files()
+        given = GivenLabels(labels, store, dataset.classes)
         entries = store.entries()
 
-    lookup = ClassLookup(dataset.classes)
-    used = {}
-    without_class = []
-    for index, photo in enumerate(photos):
-        if photo not in corrected:
-            continue
-        found = lookup.find(corrected[photo])
-        if len(found) == 1:
-            used[index] = found[0]
-        else:
-            without_class.append(corrected[photo])
+    used = given.of(photos)
     if used:
         note(f"using {_by_kind(used, dataset, photos, entries)} from {labels.path}")
-    if without_class:
-        classes = listed(sorted(set(without_class)))
-        note(f"{_not_used(len(without_class), labels)} for classes that this run lacks: {classes}")
-    if absent := corrected.keys() - set(photos) - carried:
-        names = listed(sorted(files.get(photo, photo) for photo in absent), 3)
-        note(f"{_not_used(len(absent), labels)} for photos that have changed, or that this run lacks: {names}")
+    given.note_unused(photos, note, carried=carried)
     return used
 
 
@@ -89,10 +74,6 @@ def _by_kind(used: Mapping[int, str], dataset: Dataset, photos: Sequence[str], e
     kinds = (kind for kind in ("corrections", "confirmations", "earlier labels") if counts[kind])
     *first, last = (number_of(counts[kind], kind) for kind in kinds)
     return f"{', '.join(first)} and {last}" if first else last
-
-
-def _not_used(count: int, labels: LabelList) -> str:
-    return f"not used, but kept in {labels.store_path}: {count:,} of your labels"
 
 
 class _Finder:
@@ -181,22 +162,3 @@ def _take_over(other: LabelList, labels: LabelList, dataset: Dataset, finder: _F
                 taken.add(photo)
     if taken:
         note(f"taking {len(taken):,} of your labels from {other.path}, which lists the same photos")
-
-
-def _follow_moves(store: Store, dataset: Dataset, photos: Sequence[str], note: Note) -> None:
-    """Take back the correction of a photo that the person has since moved into the folder of another class."""
-    lookup = FolderLookup(dataset.classes)
-    corrections = store.corrections()
-    files = store.files()
-    sources = [entry.source for entry in dataset.manifest.entries]
-    present = set(sources)
-    for photo, source in zip(photos, sources, strict=True):
-        label = corrections.get(photo, NO_CORRECTION).label
-        if label is None or photo not in files or files[photo] in present:
-            continue
-        folder = PurePosixPath(source).parent.name
-        named = lookup.find(folder)
-        if named and label not in named and folder != PurePosixPath(files[photo]).parent.name:
-            store.correct(photo, None)
-            note(f"{source} was moved after you gave it the class {label!r}, so its folder now gives its class")
-        store.set_file(photo, source)

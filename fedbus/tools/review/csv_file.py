@@ -28,6 +28,8 @@ from fedbus.tools.review.store import NO_CORRECTION, Correction, Entry
 PERSON = "person"
 SIMILAR = "similar"
 """The giver of a label that was carried over from the person's labels of similar photos."""
+TEST = "test"
+"""Marks a test photo in the column of givers. Only the person labels such a photo."""
 COLUMNS = ("file", "label", "probability", "given_by", "label_before", "id")
 ROW_ID = re.compile(rf"p([0-9a-f]{{{ID_DIGITS}}})-([0-9]{{1,12}})-([0-9a-f]{{8}})")
 """It begins with a letter, so that no spreadsheet takes it for a number."""
@@ -103,19 +105,22 @@ def file_content(
 
 def _cells(entry: Entry, guess: str | None, correction: Correction) -> list[str]:
     label = correction.label or guess
-    given_by: str = entry.given_by
-    if correction.label:
-        given_by = PERSON
-    elif label is None:
-        given_by = ""
-    elif label != entry.label:
-        given_by = SIMILAR
     probability = ""
     if entry.probability is not None and label in (entry.guess, None):
         probability = f"{entry.probability:.2f}"
     row_id = f"p{entry.photo}-{correction.number}-{checksum(label)}"
     label_cell = csv_cell(label or "")
-    return [csv_cell(entry.file), label_cell, probability, given_by, label_cell, row_id]
+    return [csv_cell(entry.file), label_cell, probability, _giver(entry, label, correction), label_cell, row_id]
+
+
+def _giver(entry: Entry, label: str | None, correction: Correction) -> str:
+    if entry.given_by == TEST:
+        return TEST
+    if correction.label:
+        return PERSON
+    if label is None:
+        return ""
+    return entry.given_by if label == entry.label else SIMILAR
 
 
 def separator_of_usual_columns(content: bytes) -> str | None:

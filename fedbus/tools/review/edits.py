@@ -12,7 +12,7 @@ from fedbus.data.class_names import FolderLookup
 from fedbus.data.csv_text import csv_cell
 from fedbus.data.wording import Note, listed, number_of, quoted
 from fedbus.tools.review.advice import adviser_of
-from fedbus.tools.review.csv_file import PERSON, ROW_ID, Row, checksum
+from fedbus.tools.review.csv_file import PERSON, ROW_ID, TEST, Row, checksum
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.store import NO_CORRECTION, Store
 
@@ -64,7 +64,7 @@ class _EditFinder:
         self._by_cell = {csv_cell(name).strip(): name for name in classes}
         self._corrections = store.corrections()
         self._taken = store.edits()
-        self._entries = {csv_cell(entry.file).strip(): entry for entry in store.entries()}
+        self._entries = {csv_cell(entry.file).strip(): entry for entry in (*store.entries(), *store.tests())}
         self.stale = 0
 
     def edit_in(self, row: Row) -> _Edit | None:
@@ -84,7 +84,7 @@ class _EditFinder:
             self.stale += newest.label is not None and checksum(newest.label) != written
             return None
         # The person has confirmed the label in the column given_by, or the SQLite file was lost.
-        if (row.given_by or "").lower() == PERSON and row.label and newest.label is None:
+        if (row.given_by or "").lower() in (PERSON, TEST) and row.label and newest.label is None:
             named = (name for name in self._classes if checksum(name) == written)
             return _Edit(row, photo, next(named, row.label))
         return None
@@ -99,7 +99,7 @@ class _EditFinder:
             return None
         label = self._class_in(row)
         corrected = self._corrections.get(entry.photo, NO_CORRECTION).label
-        unedited = [corrected or self._guesses[entry.file]]
+        unedited = [corrected or self._guesses.get(entry.file)]
         if corrected is None and row.label_before is None:
             # The row may be from before a label was carried over to its photo.
             unedited.append(entry.label)

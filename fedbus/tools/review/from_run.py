@@ -19,7 +19,7 @@ from fedbus.data.wording import Note
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.photos import photo_id, thumbnail_of
-from fedbus.tools.review.store import Entry, ListedRun
+from fedbus.tools.review.store import Entry, ListedRun, entry_of
 from fedbus.tools.run_control.run_labels import LabelledPhoto, labelled_photos
 from fedbus.tools.run_control.run_lookup import first_event
 
@@ -116,17 +116,10 @@ def _store_photos(labels: LabelList, photos: Sequence[LabelledPhoto], classes: S
         with store.locked():
             store.add_thumbnails(thumbnails)
 
-    return [_entry_of(id_, photo, classes) for id_, photo in by_id]
-
-
-def _entry_of(id_: str, photo: LabelledPhoto, classes: Sequence[str]) -> Entry:
-    answer = _answer_of(photo)
-    guess = None if answer.guess is None else classes[answer.guess]
-    probability = next((share for label, share in answer.probabilities if label == answer.guess), None)
-    if photo.is_by_person and photo.label is not None:
-        return Entry(photo.file, id_, classes[photo.label], "folder", guess, probability)
-    # The run's label may have been carried over from corrections, which the person can take back.
-    return Entry(photo.file, id_, None if answer.is_rejected else guess, "labeller", guess, probability)
+    return [
+        entry_of(photo.file, id_, _answer_of(photo), photo.label if photo.is_by_person else None, classes)
+        for id_, photo in by_id
+    ]
 
 
 def _store_run(

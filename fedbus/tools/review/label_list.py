@@ -70,7 +70,7 @@ class LabelList:
             content = self._content()
             if _digest(content) != store.written_digest():
                 classes = list(dict.fromkeys([*further_classes, *store.run().classes]))
-                sheet = read_sheet(self.path, content, len(store.entries()))
+                sheet = read_sheet(self.path, content, len(store.entries()) + len(store.tests()))
                 take_in(self.path, sheet.rows, store, classes, note)
         return content
 
@@ -89,9 +89,9 @@ class LabelList:
         """Write as ``write_file`` does, with this order and these guesses. The store must be locked."""
         adviser = adviser_of(store)
         guesses = adviser.labels_of(advice)
-        entries = [adviser.entries[index] for index in advice.order]
+        entries = [adviser.entries[index] for index in advice.order] + adviser.tests
         own = own_columns(self.path, read, entries, is_edited=_digest(read) != store.written_digest())
-        labels = [guesses[index] for index in advice.order]
+        labels = [guesses[index] for index in advice.order] + [None] * len(adviser.tests)
         content = file_content(entries, labels, store.corrections(), own.rows, own.separator)
         # If a spreadsheet has saved the file just now, the next call takes that in.
         if self._content() != read:

@@ -24,7 +24,7 @@ class ListedPhoto(Frozen):
     guess: str | None = Field(description="the labeller's best class")
     probability: float | None = Field(description="of that class")
     runners_up: tuple[str, ...] = Field(description="the labeller's next classes, the likeliest first")
-    correction: str | None
+    correction: str | None = Field(description="the class that the person has given, even if the list lacks it")
     correction_number: int = Field(description="of its newest correction, even if that was taken back; else 0")
 
 
@@ -45,8 +45,10 @@ class Review(Frozen):
     run: str = Field(description="the run from which the labels are")
     file: str = Field(description="path of the CSV file")
     command: str = Field(description="the command that serves the page for this file")
+    is_at_site: bool = Field(description="whether a site keeps the list, and uses its labels in the next round")
     classes: tuple[str, ...]
     photos: tuple[ListedPhoto, ...]
+    tests: tuple[ListedPhoto, ...] = Field(description="photos that only measure accuracy, in a random order")
     advice: Advice
     problem: str = Field(description="what the person should know about the CSV file; may be empty")
 

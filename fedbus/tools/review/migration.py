@@ -1,4 +1,4 @@
-"""Create the tables of a label list's SQLite file, or migrate those of an unnumbered one."""
+"""Create the tables of a label list's SQLite file, or migrate those of an earlier one."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ _TABLES = (
     """CREATE TABLE IF NOT EXISTS corrections (
         number INTEGER PRIMARY KEY, photo TEXT NOT NULL, label TEXT, made_at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
     )""",
+    "CREATE TABLE IF NOT EXISTS test_photos (file TEXT NOT NULL, photo TEXT NOT NULL)",
     "CREATE TABLE IF NOT EXISTS edits (row_id TEXT PRIMARY KEY, label TEXT)",
     """CREATE TABLE IF NOT EXISTS sides (
         seed TEXT NOT NULL, content TEXT NOT NULL, file TEXT NOT NULL, is_held_out INTEGER NOT NULL,

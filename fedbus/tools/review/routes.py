@@ -1,11 +1,14 @@
-"""Answer the requests of the review page. The caller checks tokens, and finds the list."""
+"""Answer the requests of the review page. The caller checks tokens, and finds the list.
+
+They use Starlette's threads. Requests can wait seconds for the list, and must not take those that a site needs.
+"""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 
@@ -27,21 +30,21 @@ _MAX_BODY = 256 << 10
 
 async def get_review(labels: LabelList, _: Request) -> Response:
     """Respond with the ``Review`` of a list, after taking in the edits of its CSV file."""
-    review = await asyncio.to_thread(_review, labels)
+    review = await run_in_threadpool(_review, labels)
     return Response(review.model_dump_json(), media_type=JSON_TYPE)
 
 
 async def post_corrections(labels: LabelList, request: Request) -> Response:
     """Store ``NewCorrections``, and respond once they are on the disk."""
     new = await read_body(request, NewCorrections, _MAX_BODY)
-    saved = await asyncio.to_thread(_save, labels, new)
+    saved = await run_in_threadpool(_save, labels, new)
     return Response(saved.model_dump_json(), media_type=JSON_TYPE)
 
 
 async def get_thumbnail(labels: LabelList, request: Request) -> Response:
     """Respond with the photo whose id is the path's parameter ``photo``. With ``?large``, it has more pixels."""
     side = LARGE_SIDE if "large" in request.query_params else THUMBNAIL_SIDE
-    jpeg = await asyncio.to_thread(_photo, labels, request.path_params["photo"], side)
+    jpeg = await run_in_threadpool(_photo, labels, request.path_params["photo"], side)
     if jpeg is None:
         return PlainTextResponse("the list has no such photo\n", 404)
     return Response(jpeg, media_type="image/jpeg", headers={"Cache-Control": "no-store"})
@@ -71,7 +74,7 @@ def _review(labels: LabelList) -> Review:
             file.write(advice)
     adviser.prepare()
 
-    def listed(entry: Entry, runners_up: tuple[str, ...]) -> ListedPhoto:
+    def listed(entry: Entry, runners_up: tuple[str, ...] = ()) -> ListedPhoto:
         correction = corrections.get(entry.photo, NO_CORRECTION)
         return ListedPhoto(
             id=entry.photo,
@@ -81,7 +84,7 @@ def _review(labels: LabelList) -> Review:
             guess=entry.guess,
             probability=entry.probability,
             runners_up=runners_up,
-            correction=adviser.class_of(correction),
+            correction=adviser.class_of(correction) or correction.label,
             correction_number=correction.number,
         )
 
@@ -89,8 +92,10 @@ def _review(labels: LabelList) -> Review:
         run=adviser.run.name,
         file=str(labels.path),
         command=labels.review_command,
+        is_at_site=adviser.run.is_at_site,
         classes=adviser.run.classes,
         photos=tuple(map(listed, adviser.entries, adviser.runners_up, strict=True)),
+        tests=tuple(map(listed, adviser.tests)),
         advice=advice,
         problem=file.problem,
     )

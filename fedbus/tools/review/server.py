@@ -6,6 +6,7 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
+from pathlib import Path
 
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -54,7 +55,7 @@ def application(labels: LabelList, token: str) -> ASGIApp:
 
 
 _OTHER_TOKEN = (
-    "open the whole address that the command has printed, which is new after each start. "
+    "open the whole address that the command or the site has printed, which is new after each start. "
     "This browser keeps any unsaved labels until then"
 )
 
@@ -88,31 +89,59 @@ async def review_page(labels: LabelList) -> AsyncIterator[str]:
         raise LabelListError(message, hint="run the command again that wrote the list; it keeps your labels")
     if not (PAGE / REVIEW_PAGE).is_file():
         raise LabelListError("the review page is not built", hint=f"{missing_page_hint()}, or edit {labels.path}")
+    # While no page is served, another account can take the port, and get the token from a tab. So none is used twice.
     token = secrets.token_urlsafe(16)
-    with _only_page(labels), _listening(labels) as listener:
+    # Another thread or process may have locked the store, and a site's connection must not wait for that.
+    with _only_page(labels), _listening(await asyncio.to_thread(_last_port, labels)) as listener:
+        address = f"{listener.url}/{REVIEW_PAGE}#token={token}"
+        await asyncio.to_thread(_remember, labels, listener, address)
         async with serving(application(labels, token), listener, stop=asyncio.Event()):
-            yield f"{listener.url}/{REVIEW_PAGE}#token={token}"
+            yield address
+
+
+def served_address(labels: LabelList) -> str:
+    """Return the address at which a site or another command serves the page now, or an empty text."""
+    if not labels.store_path.is_file():
+        return ""
+    with lock_file(_lock_of(labels)) as is_free:
+        if is_free:
+            return ""
+    with labels.opened() as store:
+        return store.address()
+
+
+def _lock_of(labels: LabelList) -> Path:
+    return labels.path.with_name(f"{LOCK_PREFIX}-{labels.path.stem}")
 
 
 @contextmanager
 def _only_page(labels: LabelList) -> Iterator[None]:
     """Refuse a second page. It would replace the list's port, and so cut a browser off from its unsaved labels."""
-    with lock_file(labels.path.with_name(f"{LOCK_PREFIX}-{labels.path.stem}")) as is_locked:
+    with lock_file(_lock_of(labels)) as is_locked:
         if not is_locked:
             hint = "open the address that it has printed, or stop it with Ctrl-C"
             raise LabelListError(f"another command serves the review of {labels.path}", hint=hint)
         yield
 
 
+def _last_port(labels: LabelList) -> int:
+    with labels.opened() as store:
+        return store.port()
+
+
+def _remember(labels: LabelList, listener: Listener, address: str) -> None:
+    with labels.opened() as store, store.locked():
+        store.set_port(listener.socket.getsockname()[1])
+        store.set_address(address)
+
+
 @contextmanager
-def _listening(labels: LabelList) -> Iterator[Listener]:
+def _listening(last_port: int) -> Iterator[Listener]:
     """Listen on the list's last port if it is free. A browser gives unsaved labels only to a page from that port."""
     hint = "close another program"
     with ExitStack() as stack:
-        with labels.opened() as store:
-            try:
-                listener = stack.enter_context(listening(HOST, store.port(), hint=hint))
-            except PortTakenError:
-                listener = stack.enter_context(listening(HOST, 0, hint=hint))
-            store.set_port(listener.socket.getsockname()[1])
+        try:
+            listener = stack.enter_context(listening(HOST, last_port, hint=hint))
+        except PortTakenError:
+            listener = stack.enter_context(listening(HOST, 0, hint=hint))
         yield listener

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import sqlite3
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -19,10 +19,10 @@ from fedbus.bus.process.private import private_file
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.migration import migrate_list
 
-_FORMAT = StoredFormat("the label list", 1)
+_FORMAT = StoredFormat("the label list", 2)
 _WAIT_S = 20.0
 """Longest wait for another process that is changing the list."""
-GivenBy = Literal["labeller", "folder"]
+GivenBy = Literal["labeller", "folder", "test"]
 
 
 class Entry(NamedTuple):
@@ -34,6 +34,20 @@ class Entry(NamedTuple):
     given_by: GivenBy
     guess: str | None
     probability: float | None
+
+
+def entry_of(file: str, photo: str, answer: Answer, folder_label: int | None, classes: Sequence[str]) -> Entry:
+    """Return the entry of a training photo. It lacks what corrections carry over, as the person can take them back."""
+    guess = None if answer.guess is None else classes[answer.guess]
+    probability = next((share for label, share in answer.probabilities if label == answer.guess), None)
+    if folder_label is not None:
+        return Entry(file, photo, classes[folder_label], "folder", guess, probability)
+    return Entry(file, photo, None if answer.is_rejected else guess, "labeller", guess, probability)
+
+
+def entry_for_test(file: str, photo: str) -> Entry:
+    """Return the entry of a test photo. It has no guess, which would sway the person."""
+    return Entry(file, photo, None, "test", None, None)
 
 
 class Correction(NamedTuple):
@@ -62,6 +76,8 @@ class ListedRun(BaseModel):
     classes: tuple[str, ...] = ()
     carries_over: bool = False
     """Whether such a run carries a person's labels over to similar photos."""
+    is_at_site: bool = False
+    """Whether a site keeps the list. Its next round then uses the labels, and no command has to be run again."""
 
 
 class Store:
@@ -82,34 +98,41 @@ class Store:
         return ListedRun.model_validate_json(self._fact("run") or "{}")
 
     def entries(self) -> list[Entry]:
-        """Return the photos of the listed run, in the order of their files."""
+        """Return the training photos of the listed run, in the order of their files."""
         return [Entry(*row) for row in self._database.execute("SELECT * FROM entries ORDER BY file")]
+
+    def tests(self) -> list[Entry]:
+        """Return the test photos of the listed run. Ids are digests, so their order is a random one."""
+        rows = self._database.execute("SELECT file, photo FROM test_photos ORDER BY photo, file")
+        return [entry_for_test(*row) for row in rows]
 
     def answers(self) -> dict[str, Answer]:
         """Return the labeller's answer for each photo of the listed run."""
         rows = self._database.execute("SELECT photo, json FROM answers")
         return {photo: Answer.model_validate_json(answer) for photo, answer in rows}
 
-    def list_run(self, run: ListedRun, entries: Iterable[Entry], answers: Mapping[str, Answer]) -> None:
+    def list_run(
+        self, run: ListedRun, entries: Sequence[Entry], answers: Mapping[str, Answer], tests: Sequence[Entry] = ()
+    ) -> None:
         """Replace the listed run. Earlier photos keep their thumbnails and corrections."""
         self._set_fact("run", run.model_dump_json())
+        as_json = {photo: answer.model_dump_json() for photo, answer in answers.items()}
+        listing = _digest_of(run, [*entries, *tests], as_json)
+        if listing == self.listing():
+            return
         self._database.execute("DELETE FROM entries")
         self._database.executemany("INSERT INTO entries VALUES (?, ?, ?, ?, ?, ?)", entries)
+        self._database.execute("DELETE FROM test_photos")
+        self._database.executemany("INSERT INTO test_photos VALUES (?, ?)", ((test.file, test.photo) for test in tests))
         self._database.execute("INSERT OR REPLACE INTO photos SELECT photo, file FROM entries")
+        self._database.execute("INSERT OR REPLACE INTO photos SELECT photo, file FROM test_photos")
         self._database.execute("DELETE FROM answers")
-        rows = ((photo, answer.model_dump_json()) for photo, answer in answers.items())
-        self._database.executemany("INSERT INTO answers VALUES (?, ?)", rows)
-        self._set_fact("listing", self._digest_of_run())
+        self._database.executemany("INSERT INTO answers VALUES (?, ?)", as_json.items())
+        self._set_fact("listing", listing)
 
     def listing(self) -> str:
         """Return a text that changes with the listed run, its entries and its answers."""
         return self._fact("listing")
-
-    def _digest_of_run(self) -> str:
-        digest = hashlib.sha256(self.run().model_dump_json(exclude={"started_at"}).encode())
-        for row in self._database.execute("SELECT * FROM entries JOIN answers USING (photo) ORDER BY file"):
-            digest.update(json.dumps(row).encode())
-        return digest.hexdigest()
 
     def files(self) -> dict[str, str]:
         """Return the last known file of each photo that was ever listed."""
@@ -216,12 +239,27 @@ class Store:
         """Remember the port from which the page is served."""
         self._set_fact("port", str(port))
 
+    def address(self) -> str:
+        """Return the address, with its token, at which the page was last served."""
+        return self._fact("address")
+
+    def set_address(self, address: str) -> None:
+        """Remember the address of the page. Whoever can read it here can also read the photos."""
+        self._set_fact("address", address)
+
     def _fact(self, name: str) -> str:
         row = self._database.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
         return str(row[0]) if row else ""
 
     def _set_fact(self, name: str, value: str) -> None:
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
+
+
+def _digest_of(run: ListedRun, entries: Iterable[Entry], answers: Mapping[str, str]) -> str:
+    digest = hashlib.sha256(run.model_dump_json(exclude={"started_at"}).encode())
+    for entry in sorted(entries, key=lambda entry: (entry.file, entry.photo)):
+        digest.update((json.dumps(entry) + answers.get(entry.photo, "")).encode())
+    return digest.hexdigest()
 
 
 @contextmanager

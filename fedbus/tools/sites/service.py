@@ -1,8 +1,9 @@
 """Run a site for ``fedbus site join``, until it is stopped.
 
-The site locks its folder, and connects to the gateway of the coordinator. Four tasks then run side by side: the
+The site locks its folder, and connects to the gateway of the coordinator. Five tasks then run side by side: the
 WebSocket client receives training tasks, ``DataWatch`` notices changed files, ``SummaryOffer`` sends the summary of the
-data, and a loop polls the gateway for the runs that name the site. ``RunRoster`` adds a task for each of these runs.
+data, ``serve_review`` lets the operator label photos, and a loop polls the gateway for the runs that name the site.
+``RunRoster`` adds a task for each of these runs.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ from fedbus.tools.sites.data_watch import DataWatch
 from fedbus.tools.sites.folder import locked
 from fedbus.tools.sites.followed_run import WORK
 from fedbus.tools.sites.learner import SiteLearner, SiteRun, SiteSetup
+from fedbus.tools.sites.photos.review_page import serve_review
 from fedbus.tools.sites.protections import Protections
 from fedbus.tools.sites.run_roster import OnlyRunEnded, RunRoster
 from fedbus.tools.sites.seed_secret import with_secret
@@ -194,6 +196,7 @@ async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
             group.create_task(client.run())
             group.create_task(site.data.watch())
             group.create_task(offer.serve())
+            group.create_task(serve_review(site.folder))
             for name in _runs_to_resume(site):
                 runs.followed(name)
             await _watch_list(site.gateway, runs, listed, offer)

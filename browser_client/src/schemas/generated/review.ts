@@ -35,8 +35,10 @@ export const Review = record({
   run: text(),
   file: text(),
   command: text(),
+  is_at_site: flag,
   classes: list(text()),
   photos: list(ListedPhoto),
+  tests: list(ListedPhoto),
   advice: Advice,
   problem: text(),
 });

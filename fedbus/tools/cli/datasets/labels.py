@@ -43,6 +43,7 @@ from fedbus.bus.process.logs import escaped
 from fedbus.data.class_descriptions import DescribedClasses, read_classes
 from fedbus.data.dataset import Dataset, load_dataset, write_labels
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_short_text
+from fedbus.tools.cli.datasets.review import review_list
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.data_messages import print_names
 from fedbus.tools.cli.shared.progress_bar import progress_bar
@@ -126,7 +127,7 @@ def review(
     if _is_label_list(file):
         if settled:
             raise typer.BadParameter(f"--set is for JSON label files; edit the column label in {file}")
-        _serve_page(file.with_suffix(".csv") if file.suffix == ".sqlite" else file)
+        review_list(file)
         return
     labels = read_label_file(file)
     if settled:
@@ -151,25 +152,6 @@ def _is_label_list(file: Path) -> bool:
     if file.suffix.lower() not in (".csv", ".sqlite"):
         return False
     return not read_short_text(file, MAX_DESCRIPTION_BYTES).lstrip().startswith("{")
-
-
-def _serve_page(file: Path) -> None:
-    from fedbus.tools.cli.shared.interruption import until_interrupted
-    from fedbus.tools.review.label_list import LabelList
-    from fedbus.tools.review.server import review_page
-
-    async def serve() -> None:
-        async with review_page(LabelList(file)) as address:
-            console.print(f"Review the labels at {address}", soft_wrap=True)
-            console.print(
-                "Each label that you correct or confirm is saved at once. Press Ctrl-C when you are done.",
-                soft_wrap=True,
-            )
-            await asyncio.Event().wait()
-
-    asyncio.run(until_interrupted(serve()))
-    console.print()
-    console.print(f"To train with your labels in {file}, run the command again that trained the model.", soft_wrap=True)
 
 
 def _settle(labels: LabelFile, id_: str, path: Path) -> None:

@@ -1,82 +1,123 @@
 """Keep a site's label list, in which its operator labels photos. ``review_page.py`` serves its page.
 
-The list outlasts runs, and nothing in it leaves the site. All methods block, and any thread may call them.
+The list outlasts runs, and nothing in it leaves the site. It shows the newest run that is open.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from itertools import batched
 from pathlib import Path
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.photo_labels import Answer
+from fedbus.bus.process.private import private_folder
 from fedbus.data.wording import Note
+from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.given_labels import GivenLabels, follow_moves
+from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.store import ListedRun, Store, entry_for_test, entry_of
+from fedbus.tools.sites.photos.collection import Collection
+from fedbus.tools.sites.photos.review_page import list_file
+from fedbus.tools.sites.study_book import Request, StudyBook
 
-
-class TrainingPhoto(NamedTuple):
-    """A photo that the site trains on.
-
-    Attributes:
-        file: its path below the folder of photos, with slashes.
-        id: the ``photo_id`` of its pixels.
-        folder_label: the class that its folder or a table of labels gives it.
-        answer: the teacher's, with the embedding.
-    """
-
-    file: str
-    id: str
-    folder_label: int | None
-    answer: Answer
-
-
-class UnlabelledTestPhoto(NamedTuple):
-    """A random photo that the site never trains on. The operator may label it, and sees no guess."""
-
-    file: str
-    id: str
+_BATCH = 200
+"""Thumbnails that are in memory at once."""
 
 
 class OwnLabels(NamedTuple):
-    """The classes that the operator has given in the review, by the photo's id. They replace those of folders."""
+    """The classes that the operator has given in the review, by the index of the photo.
 
-    training: dict[str, int]
-    tests: dict[str, int]
+    Attributes:
+        training: for ``Collection.training``. They replace the labels of folders.
+        tests: for the test photos in ``Collection.held_out``.
+    """
+
+    training: dict[int, int]
+    tests: dict[int, int]
 
 
 class SiteReview:
-    """The label list in a site's folder. It has no state in memory, so anybody may create one."""
+    """The site's label list, as one run uses it."""
 
-    def __init__(self, site_folder: Path) -> None:
-        self._folder = site_folder
+    def __init__(self, site_folder: Path, run: str, note: Note) -> None:
+        self._list = LabelList(list_file(site_folder))
+        self._book = StudyBook(site_folder)
+        self._run = run
+        self._note = note
+        self._noted: list[str] = []
+        self._listed: tuple[Collection, str] | None = None
+        """The collection that was last listed, and the store's ``listing`` after that."""
 
-    def with_thumbnails(self) -> set[str]:
-        """Return the ids of the photos that have a thumbnail."""
-        return set()
+    def labels(self, collection: Collection) -> OwnLabels:
+        """List the photos, and return their present labels. A mistake in the CSV file is only noted.
 
-    def add_thumbnails(self, jpegs: Mapping[str, bytes]) -> None:
-        """Store results of ``thumbnail_of`` by id. Each photo needs one before it is listed."""
-
-    def list_photos(
-        self,
-        run: str,
-        classes: Sequence[str],
-        originals: Path,
-        training: Sequence[TrainingPhoto],
-        tests: Sequence[UnlabelledTestPhoto],
-        note: Note,
-    ) -> None:
-        """Let the page and the CSV file show these photos, unless they show a later run that is still open.
-
-        Call it before each ``labels``. That is quick if nothing has changed.
-
-        Args:
-            originals: the folder of the photos.
-            tests: in their random order.
+        Raises LabelListError if the SQLite file cannot be used.
         """
+        notes: list[str] = []
+        classes = collection.training.classes
+        private_folder(self._list.path.parent)
+        with self._list.opened() as store:
+            self._update(store, collection, notes.append)
+            given = GivenLabels(self._list, store, classes)
+        training, held_out = collection.training, collection.held_out
+        given.note_unused([*training.ids, *held_out.ids], notes.append)
+        self._note_news(notes)
+        index_of = {name: index for index, name in enumerate(classes)}
+        return OwnLabels(
+            {photo: index_of[name] for photo, name in given.of(training.ids).items()},
+            {photo: index_of[name] for photo, name in given.of(held_out.ids).items() if photo not in held_out.labels},
+        )
 
-    def labels(self, classes: Sequence[str], note: Note) -> OwnLabels:
-        """Return the present labels for a run with these classes. They may include photos that the site lacks now.
+    def _update(self, store: Store, collection: Collection, note: Note) -> None:
+        # Edits come first, because they may name the classes of the run that was listed before.
+        read = self._take_in_edits(store, collection.training.classes, note)
+        listed_run = store.run().name
+        if self._gives_way_to(listed_run):
+            note(f"the review shows the classes of the later run {listed_run}; your labels count in both runs")
+        elif len(collection.training) and self._listed != (collection, store.listing()):
+            self._list_photos(store, collection, note)
+            self._listed = (collection, store.listing())
+        if read is not None:
+            self._list.write_file(store, read, note)
 
-        Edits of the CSV file are taken in first. A mistake in it is only noted, and so are labels of other classes.
-        """
-        return OwnLabels({}, {})
+    def _take_in_edits(self, store: Store, classes: Sequence[str], note: Note) -> bytes | None:
+        try:
+            return self._list.take_in_edits(store, note, classes)
+        except LabelListError as error:
+            note(f"no edit of the CSV file is used until you correct this: {error.with_hint}")
+            return None
+
+    def _gives_way_to(self, run: str) -> bool:
+        """Return whether a run has reached the site after this one, and the site still takes part in it."""
+        if run in ("", self._run):
+            return False
+        own, other = (self._book.load(name, Request) for name in (self._run, run))
+        if own is None or other is None or other.is_over:
+            return False
+        return other.time > own.time and self._book.verdict(other) != "declined"
+
+    def _list_photos(self, store: Store, collection: Collection, note: Note) -> None:
+        training, held_out = collection.training, collection.held_out
+        photos = zip(training.files, training.ids, training.answers, strict=True)
+        entries = [
+            entry_of(file, photo, answer, training.labels.get(index), training.classes)
+            for index, (file, photo, answer) in enumerate(photos)
+        ]
+        unlabelled = (index for index in range(len(held_out)) if index not in held_out.labels)
+        tests = [entry_for_test(held_out.files[index], held_out.ids[index]) for index in unlabelled]
+        missing = {entry.photo for entry in (*entries, *tests)} - store.with_thumbnails()
+        for batch in batched(sorted(missing), _BATCH, strict=False):
+            thumbnails = {photo: collection.thumbnail(photo) for photo in batch}
+            with store.locked():
+                store.add_thumbnails(thumbnails)
+        run = ListedRun(name=self._run, classes=training.classes, carries_over=True, is_at_site=True)
+        with store.locked():
+            follow_moves(store, training.classes, training.ids, training.files, note)
+            store.set_folder(training.folder)
+            store.list_run(run, entries, dict(zip(training.ids, training.answers, strict=True)), tests)
+
+    def _note_news(self, notes: list[str]) -> None:
+        for sentence in notes:
+            if sentence not in self._noted:
+                self._note(sentence)
+        self._noted = notes

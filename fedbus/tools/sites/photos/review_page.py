@@ -1,0 +1,81 @@
+"""Serve the review page of a site's label list while the site runs, and log where it is."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import sys
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from fedbus.bus.errors import FedbusError
+
+POLL_S = 0.5
+_RETRY_S = 3.0
+log = logging.getLogger(__name__)
+
+
+def list_file(site_folder: Path) -> Path:
+    """Return the CSV file of the site's label list. The underscore keeps its folder apart from those of runs."""
+    return site_folder.absolute() / "_labels" / "photos.csv"
+
+
+async def serve_review(site_folder: Path) -> None:
+    """Serve the page as soon as the list has photos, until cancelled. The site goes on if that fails."""
+    file = list_file(site_folder)
+    while not file.with_suffix(".sqlite").is_file():  # noqa: ASYNC110
+        await asyncio.sleep(POLL_S)
+    logged = ""
+    while True:
+        try:
+            await _serve(file)
+        except (FedbusError, OSError, ImportError) as error:
+            reason = error.with_hint if isinstance(error, FedbusError) else str(error)
+            if reason != logged:
+                log.warning("this site does not serve the review page for now: %s", reason)
+            logged = reason
+        await asyncio.sleep(_RETRY_S)
+
+
+async def _serve(file: Path) -> None:
+    # Sites without photos lack the packages for these.
+    from fedbus.tools.review.label_list import LabelList
+    from fedbus.tools.review.server import review_page
+
+    labels = LabelList(file)
+
+    def listed_run() -> str:
+        if not labels.store_path.is_file():
+            return ""
+        with labels.opened() as store:
+            return store.run().name
+
+    async def run_after(earlier: str) -> str:
+        while True:
+            # A list that is locked for long must not end the page. Its other errors reach the page and the learner.
+            with contextlib.suppress(FedbusError):
+                if (run := await asyncio.to_thread(listed_run)) not in ("", earlier):
+                    return run
+            await asyncio.sleep(POLL_S)
+
+    run = await run_after("")
+    async with review_page(labels) as address:
+        port = urlsplit(address).port
+        # Other accounts can read the journal, and the address lets them see the photos.
+        place = f"the address that this command prints: {labels.review_command}" if _logs_to_journal() else address
+        while True:
+            log.info("label about twenty photos for %s, which its next round uses, at %s", run, place)
+            log.info("or edit %s", file)
+            log.info("to open the page on another computer, run there: ssh -L %s:127.0.0.1:%s THIS_MACHINE", port, port)
+            run = await run_after(run)
+
+
+def _logs_to_journal() -> bool:
+    """Return whether systemd's journal gets the log. A terminal may only have inherited the variable."""
+    stream = os.environ.get("JOURNAL_STREAM")
+    if not stream:
+        return False
+    status = os.fstat(sys.stderr.fileno())
+    return stream == f"{status.st_dev}:{status.st_ino}"
