@@ -28,13 +28,14 @@ class ZeroShotClassifier:
         self, model: Siglip, classes: Sequence[str], min_probability: float, descriptions: Mapping[str, str]
     ) -> None:
         self._model = model
-        self._min_probability = min_probability
         catch_all = catch_all_of(classes, descriptions)
         shown = tuple(name for name in classes if name != catch_all)
         captions = captions_of(shown, descriptions)
         of_classes, of_broad_names = np.split(model.embed_texts(captions), [len(shown)])
         names = (*shown, catch_all) if catch_all else shown
-        self.teacher = CaptionTeacher(names, of_classes, of_broad_names, model.scale, model.bias)
+        self.teacher = CaptionTeacher(
+            names, of_classes, of_broad_names, model.scale, model.bias, min_probability=min_probability
+        )
         settings = (model.version, names, captions, min_probability, self.teacher.none_logits)
         self.version = hashlib.sha256(repr(settings).encode()).hexdigest()
 
@@ -49,7 +50,7 @@ class ZeroShotClassifier:
 
     def _raw_label(self, probabilities: NDArray[np.float64], embedding: NDArray[np.float16]) -> RawLabel:
         # Doubt between two classes is no reason to leave a photo out. Only one that fits none of them gets no label.
-        failure = "" if probabilities.sum() >= self._min_probability else "unknown"
+        failure = "" if probabilities.sum() >= self.teacher.min_probability else "unknown"
         best = likeliest(self.teacher.classes, probabilities, least=0)
         return replace(best, failure=failure, embedding=embedding.tobytes())
 

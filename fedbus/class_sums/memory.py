@@ -98,7 +98,7 @@ class HeadMemory:
         return self._with_parts_merged(self.parts["round"] != _TRUSTED_ROUND, last=0)
 
     def model(self, parameters: int, *, may_have_weights: bool = False) -> NDArray[np.float32]:
-        """Return the head as so many trainable parameters: its weights, and zeros for any biases.
+        """Return the head as so many trainable parameters.
 
         Args:
             may_have_weights: whether counts with fractions come from a labeller's probabilities.
@@ -107,10 +107,7 @@ class HeadMemory:
             SingularError: a Gram matrix does not belong to its sums.
         """
         weights, length = self._solved(may_have_weights=may_have_weights)
-        model = np.zeros(parameters, np.float32)
-        # Adding to zeros, unlike assigning, turns -0.0 into 0.0, so that equal models have equal bytes.
-        model[: weights.size] += (weights / length).ravel()
-        return model
+        return as_parameters(weights / length, parameters)
 
     @property
     def counts(self) -> HeadCounts:
@@ -228,6 +225,14 @@ def weighted_head(features: Floats, weights: Floats) -> Floats:
     shape = HeadShape(weights.shape[1], features.shape[1])
     memory = HeadMemory.first(shape).with_total(ClassSums.weighted(features, weights, with_gram=True), 1)
     return memory.model(shape.classes * shape.features, may_have_weights=True).reshape(shape).astype(np.float64)
+
+
+def as_parameters(weights: Floats, parameters: int) -> NDArray[np.float32]:
+    """Return a head as so many trainable parameters: its weights, and zeros for any biases."""
+    model = np.zeros(parameters, np.float32)
+    # Adding to zeros, unlike assigning, turns -0.0 into 0.0, so that equal models have equal bytes.
+    model[: weights.size] += weights.ravel()
+    return model
 
 
 def _accepted(parts: Parts) -> Parts:

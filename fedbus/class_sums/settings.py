@@ -18,10 +18,13 @@ from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, Conflict, RunConfig, TrainingSpec
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
+from fedbus.class_sums.taught import TaughtSums
 
 OPTION = f"`strategy={CLASS_SUMS}`"
 MAX_FEATURES = 2_560
 """Most inputs of a head. The time to solve it grows with their third power. BERT-base has 2,304."""
+ROUNDS_ON_REQUEST = 100
+"""The default of ``rounds`` if sites label their own photos."""
 _MOST_LIKE_SITES = 20
 """Up to so many simulated users send Gram matrices as sites do, if each has more examples than a visitor."""
 _MOST_EXAMPLES_OF_A_VISITOR = 20
@@ -49,10 +52,22 @@ def with_one_pass(config: RunConfig) -> RunConfig:
     if config.population.keeps_coming:
         # New visitors keep bringing new examples, so the number of rounds needs no limit.
         return config
+    if config.teaches_sites:
+        return _with_rounds_on_request(config)
     rounds = _rounds_for_all(config)
     if "rounds" in config.model_fields_set:
         rounds = min(rounds, config.rounds)
     return with_one_participation(config.model_copy(update={"rounds": rounds}))
+
+
+def _with_rounds_on_request(config: RunConfig) -> RunConfig:
+    """Return the config with many rounds, each of which needs the update of only one site."""
+    if "rounds" not in config.model_fields_set:
+        config = config.model_copy(update={"rounds": ROUNDS_ON_REQUEST})
+    if "fraction" not in config.quorum.model_fields_set:
+        quorum = config.quorum.model_copy(update={"fraction": 1 / config.users})
+        config = config.model_copy(update={"quorum": quorum})
+    return config
 
 
 def _rounds_for_all(config: RunConfig) -> int:
@@ -64,6 +79,7 @@ def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
     """Yield the reason and the remedy for each setting that cannot work with class sums."""
     bounded = "each example has the length 1"
     once = "each example counts once"
+    has_fixed_examples = not config.visitors and not config.teaches_sites
     for key, is_set, why in (
         ("`sources.code`", config.code_digest, "nothing is trained"),
         # ``MAX_CLIP_NORM`` is so large that it stands for no clipping.
@@ -71,9 +87,10 @@ def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
         ("`clip_to_median`", config.clip_to_median, bounded),
         ("`equal_weights`", config.equal_weights, once),
         ("`asynchronous.buffer` or stale updates", config.asynchronous, once),
-        ("`fraction` at sites", config.sites and config.fraction < 1, "one round is enough"),
+        ("`fraction` at sites", config.sites and config.fraction < 1, "each round asks all sites"),
         ("this `attack`", config.attack and config.attack.changes_updates, "it forges changes of weights"),
-        ("further `rounds`", not config.visitors and config.rounds > _rounds_for_all(config), once),
+        ("further `rounds`", has_fixed_examples and config.rounds > _rounds_for_all(config), once),
+        ("`stop_after` or `stop_at`", config.teaches_sites and config.has_stop_rule, "its rounds come on request"),
     ):
         if is_set:
             yield f"`strategy={config.strategy}` cannot have {key}: {why}", "leave it out"
@@ -84,6 +101,8 @@ def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
 
     With many users, the server estimates the features' covariance from the users' class means, and needs no matrix.
     """
+    if config.teaches_sites:
+        return TaughtSums.size(shape)
     has_many_examples = config.images_per_user > _MOST_EXAMPLES_OF_A_VISITOR
     # A run with a labeller is for a good model, and does not rehearse one with visitors.
     is_like_sites = config.users <= _MOST_LIKE_SITES and (has_many_examples or weighs_labels(config))

@@ -20,6 +20,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
 )
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 
@@ -35,8 +36,12 @@ class RunObject(NamedTuple):
     user: str | None = None
 
 
-def objects_of(data: Payload, started: RunStarted, manifest: ManifestFiles | None = None) -> Iterator[RunObject]:
-    """Yield the objects of an event in the run ``started``. Pass the run's ``manifest`` with its start."""
+def objects_of(
+    data: Payload, started: RunStarted, dataset: RunDataset | None = None, manifest: ManifestFiles | None = None
+) -> Iterator[RunObject]:
+    """Yield the objects of an event in the run ``started``. Pass ``dataset`` and ``manifest`` with its start."""
+    if dataset and dataset.teacher:
+        yield RunObject(dataset.teacher.sha256, "models")
     if isinstance(data, TaskAssigned) and data.state is not None:
         yield RunObject(data.state.sha256, "states", data.user)
     for kind, refs in _shared(data, started, manifest).items():

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from fedbus.agents.core.client_protocol.object_kinds import RunObject, objects_of
 from fedbus.agents.core.schemas.events import RunFinished, RunStarted
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.payload import Payload
 
 KEPT_FINISHED = 8
@@ -46,13 +47,13 @@ class RecentObjects:
     def __contains__(self, run: str) -> bool:
         return run in self._runs
 
-    def fold(self, data: Payload, manifest: ManifestFiles | None = None) -> None:
+    def fold(self, data: Payload, dataset: RunDataset | None = None, manifest: ManifestFiles | None = None) -> None:
         """Add the objects of the next event."""
         if isinstance(data, RunStarted):
             self._runs.setdefault(data.run, _OfRun(data))
         if (run := self._runs.get(data.run)) is None:
             return
-        for named in objects_of(data, run.started, manifest):
+        for named in objects_of(data, run.started, dataset, manifest):
             run.add(named)
         if isinstance(data, RunFinished) and data.run not in self._finished:
             self._finished.append(data.run)

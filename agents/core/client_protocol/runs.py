@@ -113,7 +113,7 @@ class Runs:
         if data.run in self.attendance:
             self.attendance[data.run].fold(data)
         self.site_data.fold(data)
-        self.objects.fold(data, manifest)
+        self.objects.fold(data, dataset, manifest)
         self._summaries[data.run].fold(stored)
         run = self._open.get(data.run)
         if run is None:
@@ -398,5 +398,7 @@ def _needed_in_all_rounds(
     yield from (started.artifacts, started.base_model)
     if dataset:
         yield from (user.shard for user in dataset.users if user.shard)
+    if dataset and dataset.teacher:
+        yield dataset.teacher
     if manifest:
         yield from (file for file in manifest.files.values() if file is not None)

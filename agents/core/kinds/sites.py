@@ -33,6 +33,7 @@ class Sites(Population):
         waits = "a round waits for every connected site"
         simulated = "it is an experiment with simulated users"
         labels = "sites have their own labels"
+        has_other_labeller = labelling.provider != "truth" and not config.teaches_sites
         shared = "all sites score and export the shared model"
         for key, is_set, why in (
             ("`users`", config.users != len(set(config.sites)), "each site is one user"),
@@ -42,8 +43,8 @@ class Sites(Population):
             ("`attack`", config.attack, simulated),
             ("`training.stragglers.fraction`", training.stragglers, simulated),
             ("`held_back`", config.held_back, "each site holds out examples itself"),
-            ("`labelling.provider`", labelling.provider != "truth", labels),
-            ("`labelling.error_rate`", labelling.error_rate, labels),
+            ("`labelling.provider`", has_other_labeller, labels),
+            ("`labelling.error_rate`", labelling.error_rate and not config.teaches_sites, labels),
             ("`training.personal`", training.personal, shared),
             ("`training.ditto`", training.ditto, shared),
         ):

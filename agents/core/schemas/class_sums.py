@@ -7,6 +7,7 @@ from typing import Annotated
 from pydantic import Field
 
 from fedbus.agents.core.schemas.results import Count
+from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.bus.schemas.values import Frozen, Name, RoundNumber, optional
 
 CLASS_SUMS = "class-sums"
@@ -41,6 +42,10 @@ class HeadCounts(Frozen):
     doubted: Count = Field(description="further labels that are left out, because the trusted examples contradict them")
     first_removable: RoundNumber = Field(description="labels can be taken out from this round on")
     unlearned: ClassIndices = optional((), "indices of the classes without any example, if the run began untrained")
+    sites: Annotated[tuple[Name, ...], Field(max_length=MAX_SITES)] = optional(
+        (), "only if sites label their own photos: those whose sums are in the head"
+    )
+    unconfirmed: ClassIndices = optional((), "only then: indices of the classes that nobody there has given to a photo")
 
 
 class FirstHead(HeadCounts):

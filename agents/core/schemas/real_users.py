@@ -56,7 +56,7 @@ TRAINING_PREFIX = "train_"
 
 # A site holds back data that have changed in so few rows that a comparison with its earlier results would reveal them.
 Waiting = Literal["undecided", "declined", "held_back"]
-RunWaiting = Literal[Waiting, "inexact"]
+RunWaiting = Literal[Waiting, "inexact", "few_photos"]
 WAITING: tuple[RunWaiting, ...] = get_args(RunWaiting)
 """The problems that a site's operator can end at any moment. They never make a run fail."""
 Problem = Literal[
@@ -142,6 +142,7 @@ PROBLEMS: dict[Problem, str] = {
     "unapproved": "it was asked for something else than it has approved",
     # Only stored events have this one.
     "outdated": "it has to upgrade fedbus for this run",
+    "few_photos": "it has too few photos for a group of its --min-count, so it only gets the models",
     "undecided": "it has yet to approve or refuse the study",
     "declined": "it has refused the study",
     "held_back": "it holds back data that have changed",

@@ -10,14 +10,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sqlite3
+from collections.abc import Iterable
 
 from fedbus.agents.core.client_protocol.object_kinds import NAMING_EVENTS, RunObject, objects_of
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.gateway.driver.run_documents import RunDocuments
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import stored_events
-from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
 
 # The slot of a state is its user, so that a later state replaces it. That of any other object is its digest.
@@ -75,13 +74,13 @@ class EarlierObjects:
 
     async def _read_events(self, started: RunStarted) -> None:
         run = started.run
-        self._add(started, started, await self._documents.manifest_of(started))
+        self._add(run, objects_of(started, started, *await self._documents.named_in(started)))
         subjects = [filter_of(event_type, run=run) for event_type in NAMING_EVENTS]
         async with contextlib.aclosing(stored_events(self._bus, subjects, after=self._through.get(run, 0))) as events:
             async for stored in events:
-                self._add(stored.event.data, started)
+                self._add(run, objects_of(stored.event.data, started))
                 self._through[run] = stored.sequence
 
-    def _add(self, data: Payload, started: RunStarted, manifest: ManifestFiles | None = None) -> None:
-        rows = [(data.run, named.user or named.sha256, *named) for named in objects_of(data, started, manifest)]
+    def _add(self, run: str, objects: Iterable[RunObject]) -> None:
+        rows = [(run, named.user or named.sha256, *named) for named in objects]
         self._database.executemany("INSERT OR REPLACE INTO objects VALUES (?, ?, ?, ?, ?)", rows)

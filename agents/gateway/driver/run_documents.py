@@ -32,7 +32,7 @@ class RunDocuments:
         """Return the dataset and the manifest that a ``run.started`` names; None for each that cannot be read."""
         if not isinstance(data, RunStarted):
             return None, None
-        return await self._dataset(data), await self.manifest_of(data)
+        return await self._dataset(data), await self._manifest(data)
 
     async def dataset_of(self, run: str) -> RunDataset | None:
         """Return the dataset of a run; None if the run is unknown or its dataset cannot be read."""
@@ -64,8 +64,7 @@ class RunDocuments:
             )
             return None
 
-    async def manifest_of(self, started: RunStarted) -> ManifestFiles | None:
-        """Return the list of a run's files; None if it cannot be read."""
+    async def _manifest(self, started: RunStarted) -> ManifestFiles | None:
         try:
             return ManifestFiles.model_validate_json(await self._bus.objects.get(started.artifacts))
         except FedbusError, ValueError:

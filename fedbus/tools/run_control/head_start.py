@@ -1,6 +1,7 @@
 """Solve the first head of a run with class sums, from its class names and its trusted examples.
 
-This makes the model useful before round 1. The class names count only if the encoder reads texts.
+This makes the model useful before round 1. The class names count only if the encoder reads texts. If sites label
+their own photos, the first head is their teacher.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from pathlib import Path
 
 import numpy as np
 
+from fedbus.agents.core.labels.caption_teacher import CaptionTeacher, InvalidTeacherError
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.integer_sums import Floats
@@ -27,8 +29,9 @@ from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.bus.interface import Objects
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.values import Ref
-from fedbus.class_sums.memory import HeadMemory
+from fedbus.class_sums.memory import HeadMemory, as_parameters
 from fedbus.class_sums.settings import head_shape
+from fedbus.class_sums.taught import taught_head
 from fedbus.data.tokens import open_tokenizer
 
 
@@ -39,9 +42,12 @@ async def with_first_head(objects: Objects, started: RunStarted, earlier_sums: R
 
     Raises:
         NoLinearHeadError: the trained part of the model is not a linear head.
+        InvalidTeacherError: sites shall label their own photos, and no teacher fits the model.
     """
     manifest = ArtifactManifest.model_validate_json(await objects.get(started.artifacts))
     shape = head_shape(started.config, manifest)
+    if started.config.teaches_sites:
+        return await _with_teacher_as_head(objects, started, shape, manifest.trainable_count)
     if earlier_sums:
         memory = HeadMemory.read(await objects.get(earlier_sums)).for_new_run()
     else:
@@ -52,6 +58,26 @@ async def with_first_head(objects: Objects, started: RunStarted, earlier_sums: R
             "base_model": await objects.put(model.tobytes(), media_type=started.base_model.media_type),
             "server_state": await objects.put(memory.to_bytes(), bucket=bucket_of_server_state(started.config)),
             "head": FirstHead(**memory.counts.model_dump(), **shape._asdict()),
+        }
+    )
+
+
+async def _with_teacher_as_head(objects: Objects, started: RunStarted, shape: HeadShape, parameters: int) -> RunStarted:
+    dataset = RunDataset.model_validate_json(await objects.get(started.dataset))
+    if dataset.teacher is None:
+        raise InvalidTeacherError(
+            "the run's sites shall label their own photos, and its dataset has no teacher",
+            hint="name the classes: fedbus run start --sites NAMES --classes NAMES",
+        )
+    teacher = CaptionTeacher.read(await objects.get(dataset.teacher))
+    teacher.check_fit(dataset.classes, shape.features)
+    model = as_parameters(taught_head(None, teacher, dataset.classes), parameters)
+    return started.model_copy(
+        update={
+            "base_model": await objects.put(model.tobytes(), media_type=started.base_model.media_type),
+            "head": FirstHead(**HeadMemory.first(shape).counts.model_dump(), **shape._asdict()),
+            # The teacher knows every class.
+            "untrained": False,
         }
     )
 

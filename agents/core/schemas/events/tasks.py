@@ -239,3 +239,4 @@ class UpdateRejected(UserPayload):
     )
     reason: ShortText = Field(description="the reason as a sentence")
     client: Name = Field(description="name of the client that sent the update, or had the task last")
+    drops_sums: bool = optional(False, "only if sites label their own photos: the site's earlier sums leave the model")

@@ -86,6 +86,7 @@ export const PROBLEMS = {
   too_noisy: 'its scores would be mostly noise; its own log has the exact ones',
   unapproved: 'it was asked for something else than it has approved',
   outdated: 'it has to upgrade fedbus for this run',
+  few_photos: 'it has too few photos for a group of its --min-count, so it only gets the models',
   undecided: 'it has yet to approve or refuse the study',
   declined: 'it has refused the study',
   held_back: 'it holds back data that have changed',
@@ -304,6 +305,8 @@ export const HeadCounts = record({
   doubted: integer(0),
   first_removable: integer(0),
   unlearned: withDefault(list(integer(0)), []),
+  sites: withDefault(list(text()), []),
+  unconfirmed: withDefault(list(integer(0)), []),
 });
 export type HeadCounts = Checked<typeof HeadCounts>;
 
@@ -491,6 +494,8 @@ export const FirstHead = record({
   doubted: integer(0),
   first_removable: integer(0),
   unlearned: withDefault(list(integer(0)), []),
+  sites: withDefault(list(text()), []),
+  unconfirmed: withDefault(list(integer(0)), []),
   classes: integer(0),
   features: integer(0),
 });
@@ -548,6 +553,7 @@ export const UpdateRejected = record({
   code: text(),
   reason: text(),
   client: text(),
+  drops_sums: withDefault(flag, false),
 });
 export type UpdateRejected = Checked<typeof UpdateRejected>;
 

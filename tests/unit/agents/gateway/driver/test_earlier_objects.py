@@ -47,8 +47,9 @@ async def test_a_later_read_adds_new_events_and_a_users_state_replaces_its_earli
 
 async def test_a_run_that_gets_an_event_while_it_is_read_has_to_be_read_again(bus: MemoryBus) -> None:
     class Disturbed(RunDocuments):
-        async def manifest_of(self, started: object) -> None:
+        async def named_in(self, started: object) -> tuple[None, None]:
             earlier.note_event(runs_with_events.pop())
+            return None, None
 
     runs_with_events = ["other", RUN]
     with contextlib.closing(EarlierObjects(bus, Disturbed(bus))) as earlier:

@@ -1,0 +1,72 @@
+"""A teacher keeps its answers as bytes, and a site refuses bytes that are no teacher."""
+
+import json
+
+import numpy as np
+import pytest
+from safetensors.numpy import load, save
+
+from fedbus.agents.core.labels.caption_teacher import MAX_TEACHER_BYTES, CaptionTeacher, InvalidTeacherError
+from fedbus.bus.formats import LaterFormatError
+
+ROWS = np.eye(4, dtype=np.float32)
+TEACHER = CaptionTeacher(("leek", "Äpfel", "other"), ROWS[:2], ROWS[2:], 112.3, -16.7, min_probability=0.4)
+
+
+def changed(**changes):
+    tensors = load(TEACHER.to_bytes())
+    settings = json.loads(tensors["settings"].tobytes())
+    for name, value in changes.items():
+        (tensors if name in tensors else settings)[name] = value
+    return save(tensors | {"settings": np.frombuffer(json.dumps(settings).encode(), np.uint8)})
+
+
+def test_a_teacher_gives_the_same_answers_after_reading():
+    read = CaptionTeacher.read(TEACHER.to_bytes())
+    features = np.random.default_rng(0).normal(size=(20, 4))
+    assert read.probabilities(features).tolist() == TEACHER.probabilities(features).tolist()
+    assert (read.classes, read.min_probability, read.to_bytes()) == (TEACHER.classes, 0.4, TEACHER.to_bytes())
+
+
+def test_a_teacher_needs_no_broad_caption():
+    assert CaptionTeacher.read(changed(broad_captions=ROWS[:0])).broad_captions.shape == (0, 4)
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"captions": ROWS[:1]}, "1 captions for 3 classes"),
+        ({"captions": ROWS[0]}, "no matrices"),
+        ({"captions": ROWS[:2].astype(np.float64)}, "no matrices"),
+        ({"captions": 2 * ROWS[:2]}, "length 1"),
+        ({"broad_captions": np.full((1, 4), np.nan, np.float32)}, "length 1"),
+        ({"broad_captions": np.eye(3, dtype=np.float32)}, "common width"),
+        ({"classes": ["leek", "leek"]}, "named twice"),
+        ({"scale": float("nan")}, "scale"),
+        ({"scale": 0}, "scale"),
+        ({"bias": 1e9}, "bias"),
+        ({"none_logits": [[1, 1], [0, 0]]}, "ascend"),
+        ({"min_probability": 1}, "min_probability"),
+    ],
+)
+def test_impossible_values_are_refused(changes, reason):
+    with pytest.raises(InvalidTeacherError, match=reason):
+        CaptionTeacher.read(changed(**changes))
+
+
+def test_other_bytes_are_refused():
+    for data in (b"", TEACHER.to_bytes()[:-1], save({"captions": ROWS})):
+        with pytest.raises(InvalidTeacherError, match="no safetensors object"):
+            CaptionTeacher.read(data)
+    with pytest.raises(InvalidTeacherError, match="more than 16 MB"):
+        CaptionTeacher.read(bytes(MAX_TEACHER_BYTES + 1))
+    with pytest.raises(LaterFormatError):
+        CaptionTeacher.read(changed(version=2))
+
+
+def test_a_teacher_has_to_fit_the_run():
+    TEACHER.check_fit(("other", "leek", "Äpfel"), 4)
+    with pytest.raises(InvalidTeacherError, match="other classes"):
+        TEACHER.check_fit(("leek", "Äpfel"), 4)
+    with pytest.raises(InvalidTeacherError, match="takes 4 features"):
+        TEACHER.check_fit(TEACHER.classes, 768)
