@@ -57,6 +57,11 @@ def whole_model_roles(manifest: ArtifactManifest) -> tuple[str, ...]:
     return ("predict", *(role for role in (prefix, *_FROZEN_ROLES, TOKENIZER) if role in roles))
 
 
+def small_model_roles(manifest: ArtifactManifest) -> tuple[str, ...]:
+    """Return the roles of the files that suffice for the format ``int8``, if ``has_small_backbone``."""
+    return tuple(role for role in ("predict", "prefix", "weights", TOKENIZER) if role in manifest.files)
+
+
 def read_weights(manifest: ArtifactManifest, files: Mapping[str, Path], trained: NDArray[np.float32]) -> Weights:
     """Return all parameters: the frozen ones from the artifact files, and those in ``trained``.
 

@@ -152,6 +152,7 @@ async def fetched_model(
     *,
     artifacts: Iterable[Path] = (),
     for_eight_bits: bool = False,
+    roles: Sequence[str] = (),
 ) -> AsyncIterator[RunModel]:
     """Yield the chosen model of a run, with its files in a temporary folder.
 
@@ -159,6 +160,7 @@ async def fetched_model(
         choice: the model's round: its number, ``best``, or None for the run's result.
         artifacts: folders of artifacts on this machine. Recordings lack the frozen weights, which one of them may have.
         for_eight_bits: whether to fetch the clients' 8-bit backbone too, if it is available.
+        roles: those of the artifacts' files to fetch. By default, they suffice for every format.
 
     Raises:
         ModelUnknownError: the run has no model of this round.
@@ -182,7 +184,7 @@ async def fetched_model(
     graph = manifest if isinstance(manifest, ArtifactManifest) else None
     if graph:
         manifest = graph = as_trained(graph, dataset.resizing, dataset.grey_range)
-    roles = whole_model_roles(graph) if graph else ()
+        roles = roles or whole_model_roles(graph)
     labelling = started.config.labelling
     has = contents_of(started)
     scored = candidates.scores.get(number)

@@ -117,9 +117,8 @@ class Consent:
         departures = [*_task_departures(started, task, spec), *_mask_departures(started, helpers)]
         if departures:
             raise _unapproved(f"the task of round {task.round} differs from the study in: {', '.join(departures)}")
-        # Two tasks count as the same if these fields are equal, so a task that is assigned again uses up nothing.
-        question = task.model_dump_json(include={"round", "spec", "seed", "state"})
-        self._count("updates", question, started.config.rounds)
+        # A task that is assigned again uses up nothing.
+        self._count("updates", task_identity(task), started.config.rounds)
 
     def admit_model(self, started: RunStarted, number: int, model: Ref) -> None:
         """Count a model that the site is asked to score. Raise as ``admit_task`` does."""
@@ -153,6 +152,11 @@ class Consent:
             self._request = self._book.ask_again(request)
             raise PausedError("the study needs a new approval")
         self._book.save(request.name, use)
+
+
+def task_identity(task: TaskAssigned) -> str:
+    """Return the fields in which two tasks must be equal to count as the same."""
+    return task.model_dump_json(include={"round", "spec", "seed", "state"})
 
 
 def _unapproved(message: str) -> SiteProblemError:

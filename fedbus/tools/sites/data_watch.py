@@ -78,6 +78,7 @@ class DataWatch:
 
     Attributes:
         usable: the version on which the site may answer. It is None while the data are being written or held back.
+        changes: how often the files have changed and then settled.
     """
 
     def __init__(self, setup: SiteSetup, folder: Path, summarise: Callable[[SiteSetup], bytes | None]) -> None:
@@ -97,6 +98,7 @@ class DataWatch:
         """Whether the last readable version lacked a final line break. The lack is then no sign of a stalled writer."""
         self._version = self._read()
         self.usable: DataVersion | None = None
+        self.changes = 0
 
     async def begin(self) -> None:
         """Look at the files for the first time. Wait a moment if somebody may still be writing them."""
@@ -122,6 +124,7 @@ class DataWatch:
             listing_s = time.monotonic() - began
             if self._has_settled():
                 await self._read_again()
+                self.changes += 1
             if self._changed_at is None:
                 reason = self._reason_to_hold_back()
                 self.usable = None if reason else self._version

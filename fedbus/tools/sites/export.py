@@ -74,7 +74,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         return {}
 
     # Listing the models needs only the events, so this bus gets no objects.
-    found = asyncio.run(find_models(_bus_with(events, run, []), started))
+    found = asyncio.run(find_models(bus_with(events, run, []), started))
     last = found.newest
     folders = {found.result_round: folder / "model"}
     # What the site's own code keeps between rounds can be a part of the model, like the batch norms of FedBN. Copy that
@@ -89,7 +89,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         folders.setdefault(last, folder / "last")
 
     async def write(number: int, out: Path) -> None:
-        bus = _bus_with(events, run, [*shared, found.models[number]])
+        bus = bus_with(events, run, [*shared, found.models[number]])
         async with fetched_model(bus, started, number) as model:
             local = replace(model, doubts=(*model.doubts, *doubts))
             if own_schema:
@@ -104,7 +104,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     report = {}
     if fit_result:
         # A fit also gets report.html, which embeds the run's events.
-        recording = asyncio.run(recorded_to_view(_bus_with(events, run, shared), list(events)))
+        recording = asyncio.run(recorded_to_view(bus_with(events, run, shared), list(events)))
         report = html_file(started.run, [recording], site=run.site)
     for number, out in folders.items():
         with replacing_export(out, found.models[number].sha256) as staged:
@@ -144,6 +144,7 @@ def _shared_objects(run: SiteRun) -> list[Ref]:
     return refs
 
 
-def _bus_with(events: EventLog, run: SiteRun, refs: Sequence[Ref]) -> MemoryBus:
+def bus_with(events: EventLog, run: SiteRun, refs: Sequence[Ref]) -> MemoryBus:
+    """Return a bus with these events and objects of a run."""
     contents = {ref.sha256: run.file_of(ref).read_bytes() for ref in refs}
     return MemoryBus(events, MemoryObjects(contents))

@@ -8,6 +8,8 @@
 4. Score each model that the run publishes. Meanwhile, the site's WebSocket client calls ``train`` for each task.
 5. Export the last and the best model.
 
+If a teacher labels the site's photos, steps 3 and 5 recur for as long as the run is open: see ``photos/following.py``.
+
 After a pause or a rewind, the caller starts over with a new ``FollowedRun``.
 """
 
@@ -23,11 +25,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from fedbus.agents.client.trainer import TaskGivenUpError
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
-from fedbus.agents.core.schemas.events import RunFinished, TaskAssigned, UserJoined
+from fedbus.agents.core.schemas.events import RunFinished, SiteEvaluation, TaskAssigned, UserJoined
 from fedbus.agents.core.schemas.real_users import PROBLEMS, RunWaiting
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -45,11 +48,12 @@ from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.data_watch import DataVersion
 from fedbus.tools.sites.full_disk import DiskFullError, is_from_full_disk
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, parsing
-from fedbus.tools.sites.opening import cells_to_approve, check_noise, participant_with
+from fedbus.tools.sites.model_folder import ModelFolder
+from fedbus.tools.sites.opening import cells_to_approve, check_terms, participant_with
 from fedbus.tools.sites.participant import OwnCells, Participant, SiteScores
 from fedbus.tools.sites.problems import as_problem
 from fedbus.tools.sites.run_end import keep_results
-from fedbus.tools.sites.run_feed import RunFeed, RunRewoundError
+from fedbus.tools.sites.run_feed import RunFeed, RunOverError, RunRewoundError
 from fedbus.tools.sites.run_objects import ObjectDownloader
 from fedbus.tools.sites.run_worker import RunWorker
 from fedbus.tools.sites.score_lines import round_line
@@ -57,6 +61,9 @@ from fedbus.tools.sites.split_history import choose_split
 from fedbus.tools.sites.study import describe_study, joined_line
 from fedbus.tools.sites.study_book import INEXACT, OPEN
 from fedbus.tools.sites.study_request import run_request
+
+if TYPE_CHECKING:
+    from fedbus.tools.sites.photos.following import PhotoFollower
 
 WORK = ".work-"
 """Start of the name of a run's private folder. It exists from the site's consent until the model is exported."""
@@ -103,6 +110,7 @@ class FollowedRun:
         self._version: DataVersion | None = None
         """The data on which the site answers. A run keeps those that it has read, even if the files change."""
         self._participant: Participant | None = None
+        self._photos: PhotoFollower | None = None
         self.feed = RunFeed(site.gateway, run)
         self.problem: SiteProblemError | None = None
 
@@ -118,8 +126,9 @@ class FollowedRun:
 
     @property
     def takes_part(self) -> bool:
-        """Whether the site has joined the run, and has not left it."""
-        return self._stage is _Stage.JOINED and self.problem is None
+        """Whether the site has joined the run, has not left it, and is not busy with its photos."""
+        is_ready = self._photos is None or self._photos.is_ready
+        return self._stage is _Stage.JOINED and self.problem is None and is_ready
 
     def check_consent(self) -> None:
         """Raise PausedError if nothing that depends on the data may leave for this run now."""
@@ -183,13 +192,14 @@ class FollowedRun:
         if self._participant is not None:
             self._participant.learner.close()
             self._participant = None
+        self._photos = None
 
     async def _report(self, problem: SiteProblemError) -> None:
         """Send the kind of a problem to the coordinator. Its message stays at the site, because it can quote data."""
         column = problem.column[:_MAX_COLUMN_NAME]
         refusal = UserJoined(run=self._run, user=self._site.name, problem=problem.problem, column=column)
         try:
-            await self._site.gateway.send(refusal, self.check_consent)
+            await self._send(refusal)
         except RequestRefusedError as error:
             if error.concerns_token:
                 raise
@@ -200,19 +210,42 @@ class FollowedRun:
         run = await self._worker.do("reading the study", self._read_study)
         consent = await self._enter_request(run)
         self._consent = consent
-        version = await self._await_permission(consent)
-        if version:
+        teaches = run.started.config.teaches_sites
+        models = ModelFolder(self.feed, run, self._site.setup.data) if teaches else None
+        # Groups of photos hide a small change, so a run with a teacher does not wait for data that are held back.
+        if await self._await_permission(consent, needs_usable_data=not teaches):
             async with background(self._watch_consent()):
-                participant = await self._read_data(version, run)
-                if participant.joined.problem:
-                    await self._await_exact_rows(participant, consent)
-                else:
-                    if self.feed.finished is None:
-                        await self._join(participant)
-                    self._decided.set()
-                    await self._score_models(participant)
+                await (self._follow_photos(run, consent, models) if models else self._follow_data(run, consent))
         if self.feed.finished is not None and self.problem is None:
-            await self._finish(run, consent, self.feed.finished)
+            await self._finish(run, consent, self.feed.finished, models)
+
+    async def _follow_data(self, run: SiteRun, consent: Consent) -> None:
+        """Go through steps 3 and 4, with the data as they are now."""
+        participant = await self._read_data(run)
+        if participant.joined.problem:
+            await self._await_exact_rows(participant, consent)
+            return
+        if self.feed.finished is None:
+            await self._describe(participant)
+            await self._send(participant.joined)
+            self._note_joined()
+            log.info("%s: %s", self._run, joined_line(participant.joined, run.started.config))
+        self._decided.set()
+        await self._score_models(participant)
+
+    async def _follow_photos(self, run: SiteRun, consent: Consent, models: ModelFolder) -> None:
+        """Go through steps 3 to 5 side by side, with the photos and labels that the site has at each moment."""
+        participant = self._participant = await self._worker.do("reading the study", partial(self._open, run))
+        # Imported here, because a site with tables lacks the packages. ``_open`` has checked them.
+        from fedbus.tools.sites.photos.following import PhotoFollower
+
+        await self._describe(participant)
+        self._photos = PhotoFollower(self._site, self.feed, self._worker, participant, consent, models, self._send)
+        self._note_joined()
+        self._decided.set()
+        with contextlib.suppress(RunOverError):
+            async with background(models.keep_up()):
+                await self._photos.follow()
 
     # Step 1: the request
 
@@ -234,7 +267,7 @@ class FollowedRun:
         return replace(run, check=self._check_active, site_folder=site.folder)
 
     async def _enter_request(self, run: SiteRun) -> Consent:
-        """Record the request for the operator. Raise SiteProblemError if the site's privacy budget rules it out."""
+        """Record the request for the operator. Raise SiteProblemError if the site's options rule it out."""
         site = self._site
         request = await self._worker.do("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
         if site.book.asks and self.feed.finished is None:
@@ -248,21 +281,21 @@ class FollowedRun:
         for sentence in request.misfits:
             log.warning("%s: %s", self._run, sentence)
         if self.feed.finished is None:
-            # A run with too little noise is refused before the operator is asked. No approval could allow it, and the
-            # refusal reveals nothing about the data.
-            check_noise(site.setup, run)
+            # A run that the site's options rule out is refused before the operator is asked. No approval could allow
+            # it, and the refusal reveals nothing about the data.
+            check_terms(site.setup, run)
         return consent
 
     # Step 2: the permission
 
-    async def _await_permission(self, consent: Consent) -> DataVersion | None:
-        """Return the data once the run is approved and they are usable, or None if the run ends before that."""
+    async def _await_permission(self, consent: Consent, *, needs_usable_data: bool) -> bool:
+        """Return True once the run is approved and the data are usable, or False if the run ends before that."""
         site = self._site
         await site.data.look()
         while self.feed.finished is None:
-            waiting = consent.why_waiting(has_usable_data=site.data.usable is not None)
+            waiting = consent.why_waiting(has_usable_data=site.data.usable is not None or not needs_usable_data)
             if waiting is None:
-                return site.data.usable
+                return True
             if waiting != self._waiting:
                 # Report each new reason once: in the book as a run that is still open, in the log, and to the server.
                 self._waiting = waiting
@@ -271,7 +304,7 @@ class FollowedRun:
                 consent.explain(waiting)
                 await site.gateway.send(UserJoined(run=self._run, user=site.name, problem=waiting))
             await asyncio.sleep(DECISION_EVERY_S)
-        return None
+        return False
 
     async def _watch_consent(self) -> None:
         """Raise PausedError as soon as the consent ends, which interrupts the steps that run meanwhile."""
@@ -281,8 +314,10 @@ class FollowedRun:
 
     # Step 3: the data
 
-    async def _read_data(self, version: DataVersion, run: SiteRun) -> Participant:
+    async def _read_data(self, run: SiteRun) -> Participant:
         """Read the data for the run. If the files change meanwhile, raise PausedError in place of any other error."""
+        version = self._site.data.usable
+        assert version is not None
         try:
             self._participant = await self._worker.do("reading the data", partial(self._open, run))
         except Exception:
@@ -333,7 +368,7 @@ class FollowedRun:
         if self.feed.finished is None:
             site.book.note_progress(self._run, INEXACT)
             consent.explain_inexact(participant.own_cells or OwnCells())
-            await site.gateway.send(participant.joined, self.check_consent)
+            await self._send(participant.joined)
         while self.feed.finished is None:
             if consent.is_approved != participant.run.is_approved:
                 raise PausedError("the operator has decided")
@@ -341,20 +376,19 @@ class FollowedRun:
                 raise PausedError("the data have changed")
             await asyncio.sleep(DECISION_EVERY_S)
 
-    async def _join(self, participant: Participant) -> None:
-        """Log what the study does, and tell the coordinator that the site takes part."""
+    async def _describe(self, participant: Participant) -> None:
+        """Log what the study does."""
         for line in await self._worker.do("reading the study", partial(describe_study, participant.run)):
             log.info("%s: %s", self._run, line)
         if participant.run.started.config.is_study and (cells := participant.own_cells):
             # The report refers to this log for the causes of a refusal.
             for sentence in (*cells.small, *cells.invalid_values):
                 log.info("%s: %s", self._run, sentence)
-        joined = participant.joined
-        await self._site.gateway.send(joined, self.check_consent)
+
+    def _note_joined(self) -> None:
         self._stage = _Stage.JOINED
         self._waiting = None
         self._site.book.note_progress(self._run, "running")
-        log.info("%s: %s", self._run, joined_line(joined, participant.run.started.config))
 
     # Step 4: the rounds
 
@@ -375,8 +409,7 @@ class FollowedRun:
 
         def check() -> None:
             self._check_active()
-            if self.feed.finished is not None:
-                raise TaskGivenUpError("the run is over")
+            self.feed.check_open()
 
         def work() -> SiteScores:
             assert self._consent is not None
@@ -390,7 +423,7 @@ class FollowedRun:
             raise
         except TaskGivenUpError:
             return
-        await self._site.gateway.send(measured.message, self.check_consent)
+        await self._send(measured.message)
         log.info("%s: %s", self._run, round_line(measured))
 
     async def train(self, task: TaskAssigned, check: Callable[[], None]) -> TaskUpload:
@@ -409,7 +442,9 @@ class FollowedRun:
         # Tasks and events come over separate connections. After a rewind, a task can arrive before the feed has noticed
         # the rewind. So train only once the feed has the event that assigned this task.
         await self._wait_until(lambda: self.feed.has_task(task) or self.problem is not None, check)
-        if self._participant is not None and self.takes_part:
+        if self._photos is not None and self.problem is None:
+            await self._photos.prepare(task.round)
+        if self._participant is not None and self._stage is _Stage.JOINED and self.problem is None:
             work = partial(self._trained_upload, self._participant, task, check)
             try:
                 return await self._compute(f"training round {task.round}", work)
@@ -453,7 +488,7 @@ class FollowedRun:
         # now. This raises RunRewoundError if it has lost events.
         await self.feed.check_history()
         if self.problem is None or self.feed.finished is not None:
-            return TaskGivenUpError("the run is over")
+            return RunOverError()
         # Without an approval, not even the kind of the problem may leave.
         waiting = self._consent.lacking if self._consent else None
         return ProtectionRefusedError(PROBLEMS[waiting or self.problem.problem])
@@ -468,7 +503,7 @@ class FollowedRun:
 
     # Step 5: the export
 
-    async def _finish(self, run: SiteRun, consent: Consent, finished: RunFinished) -> None:
+    async def _finish(self, run: SiteRun, consent: Consent, finished: RunFinished, models: ModelFolder | None) -> None:
         """Log the outcome, export the models if the run has any for this site, and delete the work folder."""
         outcome = f"{finished.status}: {finished.reason}" if finished.reason else finished.status
         log.info("%s: %s", self._run, outcome)
@@ -476,7 +511,10 @@ class FollowedRun:
         # Nobody can approve it then, and the site would lose the model.
         has_taken_part = consent.lacking == "undecided" and self._work_folder.exists()
         has_model = finished.rounds > 0 and not finished.has_learned_nothing
-        if has_model and (has_taken_part or not consent.lacking):
+        may_export = has_taken_part or not consent.lacking
+        if may_export and models:
+            await models.update()
+        elif may_export and has_model:
             if self._participant is None:
                 # The export sends nothing to the coordinator, so it may also read data that are not usable for
                 # releases.
@@ -485,6 +523,9 @@ class FollowedRun:
         shutil.rmtree(self._work_folder, ignore_errors=True)
 
     # Shared by all steps
+
+    async def _send(self, message: UserJoined | SiteEvaluation) -> None:
+        await self._site.gateway.send(message, self.check_consent)
 
     def _fail(self, error: Exception) -> None:
         """Keep the first error as the run's problem, and wake ``_score_models`` so that it ends.

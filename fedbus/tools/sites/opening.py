@@ -59,12 +59,23 @@ def adds_noise(setup: SiteSetup, run: SiteRun) -> bool:
     return setup.budget is not None or run.started.config.row_epsilon is not None
 
 
-def check_noise(setup: SiteSetup, run: SiteRun) -> None:
-    """Raise SiteProblemError if the run's noise does not suit the site. This reads no data."""
-    if adds_noise(setup, run):
+def check_terms(setup: SiteSetup, run: SiteRun) -> None:
+    """Raise SiteProblemError if the run does not suit the site's options. This reads no data."""
+    if run.started.config.teaches_sites:
+        _check_terms_of_teaching(setup, run)
+    elif adds_noise(setup, run):
         from fedbus.tools.sites.private.terms import admitted_fit
 
         admitted_fit(setup, run)
+
+
+def _check_terms_of_teaching(setup: SiteSetup, run: SiteRun) -> None:
+    if adds_noise(setup, run):
+        message = "the run takes sums of photos without noise, and --epsilon promises noise on all that leaves"
+        raise SiteProblemError("needs_noise", message, hint="to take part, join without --epsilon in a new folder")
+    if setup.code:
+        message = "the run reads the photos with its own encoder, and would not run this site's code"
+        raise SiteProblemError("other_code", message, hint="join with --forget code, and without --code")
 
 
 def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner[Any]:
@@ -132,6 +143,12 @@ def participant_with(setup: SiteSetup, run: SiteRun, learner: SiteLearner[Any]) 
 
 def _sums_kind(setup: SiteSetup, run: SiteRun) -> _SumsKind | None:
     config = run.started.config
+    if config.teaches_sites:
+        _check_terms_of_teaching(setup, run)
+        from fedbus.tools.sites.photos.learner import PhotoLearner
+        from fedbus.tools.sites.photos.participant import PhotoParticipant
+
+        return _SumsKind(PhotoLearner, PhotoParticipant)
     if adds_noise(setup, run):
         from fedbus.tools.sites.private.learner import NoisyLearner, NoisyParticipant
 

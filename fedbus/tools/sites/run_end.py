@@ -27,17 +27,13 @@ async def keep_results(feed: RunFeed, participant: Participant, worker: RunWorke
     try:
         folders = await worker.do("the export", partial(export_models, feed.events, participant))
     except OutputTakenError as error:
-        raise not_saved("report" if is_study else "model", error) from None
+        # A site cannot choose another place for it.
+        message = f"the {'report' if is_study else 'model'} was not saved: {error.message}"
+        raise SiteProblemError("failed", message, hint="move what is in the way, and start the site again") from None
     for number, folder in folders.items():
         result = "the report" if is_study else f"the model of round {number}"
         log.info("%s: %s is in %s", started.run, result, folder)
     if feed.finished and feed.finished.status == "completed" and feed.newest_model:
-        scores = await worker.do("scoring", partial(participant.own_scores, feed.newest_model))
+        scores = await worker.do("scoring", partial(participant.own_scores, feed.newest_model.model))
         for name, score in scores.items():
             log.info("%s: exact scores that stay here, %s: %s", started.run, name, score_in_words(score))
-
-
-def not_saved(result: str, error: OutputTakenError) -> SiteProblemError:
-    """Return the problem of an export that was refused. A site cannot choose another place for it."""
-    message = f"the {result} was not saved: {error.message}"
-    return SiteProblemError("failed", message, hint="move what is in the way, and start the site again")

@@ -13,6 +13,7 @@ import logging
 from collections.abc import AsyncGenerator
 from datetime import UTC, datetime
 
+from fedbus.agents.client.trainer import TaskGivenUpError
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     ModelPublished,
@@ -21,6 +22,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
     UpdateRejected,
     UserEvaluated,
+    UserJoined,
 )
 from fedbus.agents.runtime.gateway_connection import FeedEvent, GatewayConnection, patiently
 from fedbus.bus.memory.log import EventLog
@@ -35,12 +37,24 @@ class RunRewoundError(Exception):
     """The coordinator has lost events that the site has read."""
 
 
+class RunOverError(TaskGivenUpError):
+    """The run has ended, so nobody needs the result of some work."""
+
+    def __init__(self) -> None:
+        super().__init__("the run is over")
+
+
+def _empty_log() -> EventLog:
+    return EventLog(lambda: datetime.now(UTC))
+
+
 class RunFeed:
     """The events of a run that a site may see, while ``read`` runs.
 
     Attributes:
         started: the run's first event. It is None until it is read, and if it is unreadable.
         start_id: the id of that event.
+        answer: the event with which the site has last joined, or has said why it does not.
         unscored: the models for which the coordinator has no evaluation of this site, by round.
         caught_up: is set when the events that were stored at the start are read.
         changed: is set after each event. The one task that waits for it clears it.
@@ -51,11 +65,12 @@ class RunFeed:
         self._run = run
         self._newest_id = ""
         self._rejections: set[tuple[int, str, str]] = set()
-        self.events = EventLog(lambda: datetime.now(UTC))
+        self.events = _empty_log()
         self.started: RunStarted | None = None
         self.start_id = ""
         self.finished: RunFinished | None = None
-        self.newest_model: Ref | None = None
+        self.newest_model: ModelPublished | None = None
+        self.answer: UserJoined | None = None
         self.unscored: dict[int, Ref] = {}
         self.caught_up = asyncio.Event()
         self.changed = asyncio.Event()
@@ -82,6 +97,18 @@ class RunFeed:
     async def next_event(self) -> None:
         """Wait until another event is read. Unlike ``changed``, this serves several waiting tasks."""
         await self._arrival.wait()
+
+    def check_open(self) -> None:
+        """Raise RunOverError if the run has ended."""
+        if self.finished is not None:
+            raise RunOverError
+
+    def events_so_far(self) -> EventLog:
+        """Return a copy of ``events`` that a thread can read while further ones arrive."""
+        copy = _empty_log()
+        for stored in self.events:
+            copy.restore(stored)
+        return copy
 
     def has_task(self, task: TaskAssigned) -> bool:
         """Return whether a task from the WebSocket is among the events that were read.
@@ -141,7 +168,9 @@ class RunFeed:
                 self.unscored[0] = data.base_model
             case ModelPublished():
                 self.unscored[data.round] = data.model
-                self.newest_model = data.model
+                self.newest_model = data
+            case UserJoined():
+                self.answer = data
             case UserEvaluated():
                 self.unscored.pop(data.round, None)
             case UpdateRejected():

@@ -50,6 +50,9 @@ def data_lines(dataset: RunDataset, names: Callable[[Sequence[str]], str]) -> It
         values = family_named(table.family).label_in_words(table, names)
         yield f"label: {table.label.name!r} ({values})"
         yield f"columns: {', '.join(_column_text(column) for column in table.columns)}"
+    elif dataset.teacher:
+        yield f"classes: {names(dataset.classes)}"
+        yield "labels: a teacher from the coordinator guesses each photo's class here, and your own labels correct it"
     elif examples is None:
         yield "label and columns: the site's own code chooses them"
     elif examples.kind == "images":
@@ -82,6 +85,8 @@ def model_line(run: SiteRun) -> str:
     model = f"{quoted(run.manifest.name)} with {size} (digest {started.artifacts.sha256[:SHOWN_DIGEST]})"
     if code_digest := started.config.code_digest:
         return f"model: {model}, trained by the site's own code (digest {code_digest[:SHOWN_DIGEST]})"
+    if started.config.teaches_sites:
+        return f"model: {model}; its encoder and the teacher come as data, and the site runs no code of the coordinator"
     if started.config.has_class_sums:
         return f"model: {model}, solved from class sums; the site runs an encoder from the coordinator"
     return f"model: {model}, trained by a graph from the coordinator"

@@ -26,6 +26,7 @@ from fedbus.data.wording import number_of, one_line
 from fedbus.tools.sites.doubts import names_classes
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.opening import adds_noise
+from fedbus.tools.sites.photos.screen import taught_lines
 from fedbus.tools.sites.study import data_lines, model_line, settings_line
 from fedbus.tools.sites.study_book import SUMMARY, Request
 
@@ -111,7 +112,7 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
     }
     request = _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
     request.is_plan = started.config.is_study
-    if not (started.config.fit or adds_noise(terms.setup, run)):
+    if not (started.config.fit or started.config.teaches_sites or adds_noise(terms.setup, run)):
         # Only its scores can have small cells, and these are not known beforehand.
         request.small_cells = []
     if run.dataset.table:
@@ -199,6 +200,9 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
 
 def _release_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
     """Describe what the site would send in a run, and which noise protects it."""
+    if run.started.config.teaches_sites:
+        on_groups = _group_lines(terms.setup.min_count)
+        return [*taught_lines(terms.setup, run.started.config, on_groups), _noise_line(run.started)]
     if not adds_noise(terms.setup, run):
         return [*_sent_lines(terms, run), _noise_line(run.started)]
     # Imported here, because it loads the readers of data files, which a site with own code does not need.
@@ -273,8 +277,8 @@ def _group_lines(min_count: int) -> Iterator[str]:
     )
     yield (
         "reveals: how frequent each class is, even one with a single photo, and each group's average content and "
-        "classes. No single photo's vector follows from the sums or their differences. Whoever has a photo may still "
-        "find signs that it is among them, and a crafted encoder or teacher can single out any"
+        "classes. No single photo's vector follows from the sums or their differences. Whoever has a photo can still "
+        "often tell whether it is among them, and a crafted encoder or teacher can single out any"
     )
 
 

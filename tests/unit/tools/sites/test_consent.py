@@ -24,7 +24,7 @@ from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.connection import SiteGateway, SiteSocket
 from fedbus.tools.sites.consent import Consent, PausedError
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.tools.sites.opening import check_noise, open_learner
+from fedbus.tools.sites.opening import check_terms, open_learner
 from fedbus.tools.sites.study_book import SUMMARY, Request, StudyBook
 from fedbus.tools.sites.study_request import SiteTerms, run_request
 from tests.support.builders import ANY_REF, BASE_REF, config, run_started
@@ -199,7 +199,7 @@ def test_class_sums_need_an_approval_of_class_sums_and_leave_once(run: SiteRun) 
 def test_a_site_with_a_budget_refuses_class_sums(run: SiteRun) -> None:
     setup = replace(TERMS.setup, budget=RowBudget(Path(), 3.0))
     with_sums = configured(run, strategy="class-sums", code_digest="")
-    for step in (check_noise, open_learner):
+    for step in (check_terms, open_learner):
         with pytest.raises(SiteProblemError, match="differential privacy needs"):
             step(setup, with_sums)
 
