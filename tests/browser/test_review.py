@@ -22,10 +22,12 @@ from fedbus.tools.review import server
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.server import review_page
 from fedbus.tools.run_control.run_setup import start_run
+from fedbus.tools.sites.photos.review import SiteReview
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
 from tests.support.label_lists import grouped_photos, listed, random_photos, with_originals
 from tests.support.resolving import resolve_choices
+from tests.support.site_lists import collection_of, site_page
 from tests.support.small_data import few_held_out
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -285,3 +287,39 @@ async def test_only_an_administrator_gets_there_from_the_page_of_a_run(
         assert [*(await saved(review, labels)).values()] == ["coat"]
         with labels.opened() as store:
             assert store.port() == httpx2.URL(url).port, "the list's own server gets the browser's unsaved labels"
+
+
+async def test_at_a_site_test_photos_show_no_guess_and_a_renamed_class_keeps_its_labels(
+    page: Page, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    photos = collection_of(tmp_path)
+    first = SiteReview(tmp_path, "first", print)
+    first.labels(photos)
+    async with site_page(tmp_path, caplog) as address:
+        await page.goto(address)
+        await expect(page.locator("#next-step")).to_contain_text("The next round uses your labels")
+        await press(page, "2", "2")
+        await page.get_by_role("button", name="Test photos").click()
+        await expect(page.locator(".tile .label")).to_have_text(["No label"] * 6)
+        await press(page, "Enter", "2", "3")
+        await expect(page.locator("#progress b")).to_have_text("2 of 6 labelled")
+        await expect(page.locator("#saving")).to_have_text("saved")
+        await page.get_by_role("button", name="Unchecked").click()
+        await expect(page.locator("#unconfirmed small")).to_contain_text("leek")
+        given = first.labels(photos)
+        assert (list(given.training.values()), sorted(given.tests.values())) == ([1, 1], [1, 2])
+
+        renamed = collection_of(tmp_path, ("apple", "quince", "leek"))
+        second = SiteReview(tmp_path, "second", print)
+        assert second.labels(renamed).training == {}
+        await page.reload()
+        await expect(page.locator("#stranded b")).to_have_text("3 of your labels are kept, but not used.")
+        await page.get_by_label("New class").select_option("quince")
+        await page.get_by_role("button", name="Move").click()
+        await expect(page.locator("#stranded")).to_be_hidden()
+        await expect(page.locator("#saving")).to_have_text("saved")
+        assert second.labels(renamed) == given
+        await press(page, "Control+z")
+        await expect(page.locator("#stranded")).to_be_visible()
+        await expect(page.locator("#saving")).to_have_text("saved")
+        assert first.labels(photos) == given

@@ -10,6 +10,7 @@ import { Panel } from './panel';
 import { Progress } from './progress';
 import { ServerLost } from './server_lost';
 import type { Session } from './session';
+import { Stranded } from './stranded';
 import { type Thumbnails, ThumbnailSource } from './thumbnail';
 import type { View } from './views';
 
@@ -19,6 +20,7 @@ const EMPTY_VIEWS: Readonly<Record<View['kind'], string>> = {
   unlabelled: 'Every photo has a label.',
   checked: 'The photos that you confirm or correct appear here.',
   class: 'No photo has this class.',
+  tests: 'The list has no test photos.',
 };
 
 export const Header = ({ children }: { children?: ComponentChildren }): JSX.Element => (
@@ -90,6 +92,7 @@ export function App({ session, thumbnails }: { session: Session; thumbnails: Thu
               {problem}
             </p>
           )}
+          {session.stranded.size > 0 && <Stranded session={session} onDone={focusGrid} />}
         </div>
         <div class="photos">
           <Progress session={session} />

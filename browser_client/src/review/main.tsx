@@ -6,7 +6,7 @@ import { Review, Saved } from '../schemas/generated/review';
 import { readSettings } from '../tab/settings';
 import { refuseLaterStorage } from '../tab/storage_format';
 import { App, Failure, Header } from './app';
-import { type Server, Session } from './session';
+import { everyPhotoOf, type Server, Session } from './session';
 import { Thumbnails } from './thumbnail';
 import { handedOver, Unsaved } from './unsaved';
 import type { View } from './views';
@@ -52,15 +52,16 @@ function keepView(view: View): void {
   if (JSON.stringify(view) !== JSON.stringify(history.state)) history.replaceState(view, '');
 }
 
-function keptView({ classes }: Review): View | null {
+function keptView({ classes, tests }: Review): View | null {
   const view = history.state as View | null;
-  // A later run may lack the class.
+  // A later run may lack the test photos, or the class.
+  if (view?.kind === 'tests' && tests.length === 0) return null;
   return view?.kind === 'class' && !classes.includes(view.name) ? null : view;
 }
 
 async function start(): Promise<void> {
   const review = await server.load();
-  const photos = new Set(review.photos.map(({ id }) => id));
+  const photos = new Set(everyPhotoOf(review).map(({ id }) => id));
   const unsaved = new Unsaved(localStorage, baseName(review.file), photos);
   const handed = run === null ? handedOver(location.hash) : [];
   const known = handed.filter(({ photo }) => photos.has(photo));

@@ -17,8 +17,9 @@ const GENERAL_VIEWS = ['unchecked', 'all', 'unlabelled', 'checked'] as const;
 const keyOf = (view: View): string => (view.kind === 'class' ? `class ${view.name}` : view.kind);
 
 function offersOf({ counts, review, view, unconfirmed }: Session): { general: Offer[]; classes: Offer[] } {
-  const offerOf = (offered: View): Offer => ({ view: offered, count: sizeOf(offered, counts, review.photos.length) });
+  const offerOf = (offered: View): Offer => ({ view: offered, count: sizeOf(offered, counts, review) });
   const general = GENERAL_VIEWS.map((kind) => offerOf({ kind }));
+  if (review.tests.length > 0) general.push(offerOf({ kind: 'tests' }));
   const named = new Set(namedClasses(review.classes, counts));
   if (view.kind === 'class') named.add(view.name);
   const lacking = new Set(unconfirmed);

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { counted, quantity, shortList } from '../dashboard/format';
 import type { Session } from './session';
-import { hasOrder, sizeOf } from './views';
+import { type Counts, hasOrder, sizeOf } from './views';
 import { titleOf } from './wording';
 
 /** Fewer labels may change few guesses by chance. */
@@ -10,41 +10,56 @@ const GOOD_START = 20;
 
 export function Progress({ session }: { session: Session }): JSX.Element {
   const { counts, review, view } = session;
-  const given = counts.corrected + counts.confirmed;
   return (
     <div class="summary">
       <h2>
-        <bdi>{titleOf(view)}</bdi> <small>{quantity(sizeOf(view, counts, review.photos.length), 'photos')}</small>
+        <bdi>{titleOf(view)}</bdi> <small>{quantity(sizeOf(view, counts, review), 'photos')}</small>
       </h2>
       <small class="source">
         <code>{review.file}</code> from <bdi>{review.run}</bdi>
       </small>
       <p class="lead" id="next-step">
-        {nextStep(session, given)}
+        {nextStep(session)}
       </p>
       <div class="progress">
-        <Fact
-          id="progress"
-          figure={quantity(given, 'labels')}
-          words={
-            given === 0
-              ? 'from you so far'
-              : `${counted(counts.corrected)} corrected, ${counted(counts.confirmed)} confirmed`
-          }
-        />
-        <Changes session={session} />
-        <Unconfirmed classes={session.unconfirmed} />
+        {view.kind === 'tests' ? (
+          <LabelledTests session={session} />
+        ) : (
+          <>
+            <Labelled counts={counts} />
+            <Changes session={session} />
+            <Unconfirmed classes={session.unconfirmed} />
+          </>
+        )}
       </div>
     </div>
   );
 }
 
-function nextStep({ advice, review, corrections }: Session, given: number): string {
-  if (!hasOrder(review.photos, corrections)) return 'Confirm or correct labels, then run your command again.';
-  if (advice.changed === null) return 'The most useful photos come first. Label some, then run your command again.';
-  if (given < GOOD_START)
-    return `The most useful photos come first. Label about ${GOOD_START}, then run your command again.`;
-  return 'Stop when your labels change few guesses. To train with them, run your command again.';
+const givenIn = (counts: Counts): number => counts.corrected + counts.confirmed;
+
+function nextStep({ advice, review, corrections, counts, view }: Session): string {
+  if (view.kind === 'tests')
+    return 'Label these random photos in order to measure accuracy; they are never trained on.';
+  const [then, toTrain] = review.is_at_site
+    ? ['. The next round uses your labels', 'The next round uses your labels']
+    : [', then run your command again', 'To train with them, run your command again'];
+  if (!hasOrder(review.photos, corrections)) return `Confirm or correct labels${then}.`;
+  if (advice.changed === null) return `The most useful photos come first. Label some${then}.`;
+  if (givenIn(counts) < GOOD_START) return `The most useful photos come first. Label about ${GOOD_START}${then}.`;
+  return `Stop when your labels change few guesses. ${toTrain}.`;
+}
+
+function Labelled({ counts }: { counts: Counts }): JSX.Element {
+  const given = givenIn(counts);
+  const kinds = `${counted(counts.corrected)} corrected, ${counted(counts.confirmed)} confirmed`;
+  return <Fact id="progress" figure={quantity(given, 'labels')} words={given === 0 ? 'from you so far' : kinds} />;
+}
+
+function LabelledTests({ session: { review, corrections } }: { session: Session }): JSX.Element {
+  const given = review.tests.filter(({ id }) => corrections.has(id)).length;
+  const figure = `${counted(given)} of ${counted(review.tests.length)} labelled`;
+  return <Fact id="progress" figure={figure} words="optional; more give a surer score" />;
 }
 
 function Changes({ session: { advice } }: { session: Session }): JSX.Element | null {

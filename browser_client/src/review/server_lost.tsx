@@ -26,7 +26,8 @@ export function ServerLost({ session, onLeave }: { session: Session; onLeave: ()
   return (
     <form class="banner" data-kind="problem" id="lost" onSubmit={submit}>
       <p role="alert">
-        <b>{asSentence(session.failure ?? '')}</b> {stateOf(unsaved)} If the server has ended, run{' '}
+        <b>{asSentence(session.failure ?? '')}</b> {stateOf(unsaved)}{' '}
+        {review.is_at_site ? 'If the site has stopped or restarted' : 'If the server has ended'}, run{' '}
         <code>{review.command}</code>, and open its address in this browser, or paste it here.
       </p>
       <span class="tools">

@@ -1,4 +1,5 @@
 /** The state of the page: the corrections, the open view with its chosen photo, the steps to undo, and saving. */
+import { quantity } from '../dashboard/format';
 import { GatewayError } from '../gateway/responses';
 import {
   type Advice,
@@ -29,19 +30,29 @@ export interface Server {
   save(corrections: NewCorrections): Promise<Saved>;
 }
 
-interface Step {
+interface Change {
   readonly photo: ListedPhoto;
-  /** The photo's correction before the step. */
+  /** The photo's label from the person before the change. */
   readonly before: string | null;
   /** Whether another tab or a spreadsheet has labelled the photo since. */
   isOvertaken: boolean;
 }
+
+/** What one undo reverses: the label of a photo, or the move of all labels of a class that the run lacks. */
+interface Step {
+  readonly changes: readonly Change[];
+  readonly isMove: boolean;
+}
+
+/** Return the training photos and the test photos. */
+export const everyPhotoOf = ({ photos, tests }: Review): ListedPhoto[] => [...photos, ...tests];
 
 export class Session implements Labels {
   review: Review;
   advice: Advice;
   choices: Choices;
   corrections = new Map<string, string>();
+  stranded = new Map<string, string>();
   carried = new Map<string, string | null>();
   counts = countsOf([], this);
   view: View;
@@ -60,6 +71,7 @@ export class Session implements Labels {
   /** Returns the position of the photo under the pointer. */
   pointedAt: () => number | null = () => null;
   #steps: Step[] = [];
+  #classes: ReadonlySet<string> = new Set();
   /** The number of each photo's newest correction on the server, as far as this page knows. */
   #numbers = new Map<string, number>();
   /** The chosen photo, while it shows its guess from before the advice. Enter must give what the person has read. */
@@ -117,7 +129,7 @@ export class Session implements Labels {
   correct(label: string): void {
     const photo = this.chosen;
     if (photo === null) return;
-    if (label !== this.corrections.get(photo.id)) this.#step(photo, label);
+    if (label !== this.corrections.get(photo.id)) this.#step([photo], label);
     this.said = `${photo.file}: labelled as ${label}`;
     this.choose(this.position + 1);
     void this.save();
@@ -133,10 +145,21 @@ export class Session implements Labels {
   takeBack(): void {
     const photo = this.chosen;
     if (photo === null || !this.corrections.has(photo.id)) return;
-    this.#step(photo, null);
+    this.#step([photo], null);
     this.said = `${photo.file}: your label was taken back`;
     this.#mayHold = false;
     this.onChange();
+    void this.save();
+  }
+
+  /** Give a class of the run to all photos whose label is one that the run lacks, as after a class was renamed. */
+  move(from: string, to: string): void {
+    const byId = new Map(everyPhotoOf(this.review).map((photo) => [photo.id, photo]));
+    const photos = [...byId.values()].filter(({ id }) => this.stranded.get(id) === from);
+    if (photos.length === 0) return;
+    this.#step(photos, to, { isMove: true });
+    this.said = `${quantity(photos.length, 'labels')} moved from ${from} to ${to}`;
+    this.open(this.view);
     void this.save();
   }
 
@@ -144,16 +167,18 @@ export class Session implements Labels {
   undo(): void {
     const step = this.#steps.pop();
     if (step === undefined) return;
-    const { photo, before, isOvertaken } = step;
-    if (isOvertaken) {
-      this.#sayKept(photo.file);
+    const undone = step.changes.filter(({ isOvertaken }) => !isOvertaken);
+    const replaces = ({ id }: ListedPhoto): number => this.#numbers.get(id) ?? 0;
+    this.#set(undone.map(({ photo, before }) => ({ photo: photo.id, label: before, replaces: replaces(photo) })));
+    const { photo, before, isOvertaken } = step.changes[0]!;
+    if (step.isMove) {
+      this.said = `${quantity(undone.length, 'labels')} moved back to ${before}`;
+      this.open(this.view);
     } else {
-      this.#set({ photo: photo.id, label: before, replaces: this.#numbers.get(photo.id) ?? 0 });
-      this.said = `${photo.file}: ${before === null ? 'your label was taken back' : `back to ${before}`}`;
+      if (isOvertaken) this.#sayKept(photo.file);
+      else this.said = `${photo.file}: ${before === null ? 'your label was taken back' : `back to ${before}`}`;
+      this.#goTo(photo);
     }
-    const positionOf = (): number => this.shown.findIndex(({ file }) => file === photo.file);
-    if (positionOf() < 0) this.open({ kind: 'all' });
-    this.choose(positionOf());
     this.#mayHold = false;
     void this.save();
   }
@@ -205,10 +230,11 @@ export class Session implements Labels {
     if (revision !== this.#revision) return;
     if (this.unsaved.size === 0) this.failure = null;
     this.problem = review.problem;
-    const relabelled = review.photos.filter(({ id, correction_number }) => correction_number !== this.#numbers.get(id));
+    const relabelled = everyPhotoOf(review).filter((photo) => photo.correction_number !== this.#numbers.get(photo.id));
     // The response to a save may still be on its way.
     const ofOthers = new Set(relabelled.map(({ id }) => id).filter((id) => this.unsaved.of(id) === undefined));
-    for (const step of this.#steps) step.isOvertaken ||= ofOthers.has(step.photo.id);
+    for (const change of this.#steps.flatMap(({ changes }) => changes))
+      change.isOvertaken ||= ofOthers.has(change.photo.id);
     this.#readCorrections(review);
     if (review.advice.listing !== this.advice.listing) this.#replace(review);
     else if (ofOthers.size > 0) this.#follow(review.advice);
@@ -218,12 +244,14 @@ export class Session implements Labels {
   /** Show the photos of a later run. */
   #replace(review: Review): void {
     // Undo must not change a photo that the person can no longer see.
-    const listed = new Set(review.photos.map(({ id }) => id));
-    this.#steps = this.#steps.filter(({ photo }) => listed.has(photo.id));
+    const listed = new Set(everyPhotoOf(review).map(({ id }) => id));
+    this.#steps = this.#steps.filter(({ changes }) => changes.every(({ photo }) => listed.has(photo.id)));
     this.review = review;
     this.advice = review.advice;
     this.choices = new Choices(review.classes);
-    this.view = firstView(review.photos, this.corrections);
+    // New photos at a site must not take the person from test photos to others, which show a guess.
+    const staysInTests = this.view.kind === 'tests' && review.tests.length > 0;
+    if (!staysInTests) this.view = firstView(review.photos, this.corrections);
     this.#held = null;
     this.#readGuesses();
     this.#arrange();
@@ -263,7 +291,10 @@ export class Session implements Labels {
     this.counts = countsOf(photos, this);
   }
 
-  #readCorrections({ photos }: Review): void {
+  #readCorrections(review: Review): void {
+    const photos = everyPhotoOf(review);
+    this.#classes = new Set(review.classes);
+    this.stranded.clear();
     this.#numbers = new Map(photos.map(({ id, correction_number }) => [id, correction_number]));
     const stored = photos.map(({ id, correction }) => ({ photo: id, label: correction }));
     for (const { photo, label } of [...stored, ...this.unsaved.all]) this.#show(photo, label);
@@ -272,7 +303,8 @@ export class Session implements Labels {
   /** `number` is null if the server has refused to undo a step, because the photo has a later label. */
   #acknowledge(sent: NewCorrection, number: number | null): void {
     this.unsaved.forget(sent);
-    if (number === null) return this.#sayKept(this.review.photos.find(({ id }) => id === sent.photo)?.file ?? '');
+    if (number === null)
+      return this.#sayKept(everyPhotoOf(this.review).find(({ id }) => id === sent.photo)?.file ?? '');
     this.#numbers.set(sent.photo, number);
     const waiting = this.unsaved.of(sent.photo);
     if (waiting !== undefined && waiting.replaces !== null) this.unsaved.add({ ...waiting, replaces: number });
@@ -287,25 +319,40 @@ export class Session implements Labels {
   }
 
   #arrange(): void {
-    this.sections = sectionsOf(this.view, this.#ordered(), this.review.classes, this);
+    const isTests = this.view.kind === 'tests';
+    this.sections = sectionsOf(this.view, isTests ? this.review.tests : this.#ordered(), this.review.classes, this);
     this.shown = this.sections.flatMap(({ photos }) => photos);
-    this.position = 0;
+    // Test photos are labelled in their order, so the person goes on after the last one.
+    const next = isTests ? this.shown.map(({ id }) => this.corrections.has(id)).lastIndexOf(true) + 1 : 0;
+    this.position = next < this.shown.length ? next : 0;
   }
 
-  #step(photo: ListedPhoto, label: string | null): void {
-    this.#steps.push({ photo, before: this.corrections.get(photo.id) ?? null, isOvertaken: false });
-    this.#set({ photo: photo.id, label, replaces: null });
+  #goTo(photo: ListedPhoto): void {
+    const positionOf = (): number => this.shown.findIndex(({ file }) => file === photo.file);
+    if (positionOf() < 0) this.open({ kind: photo.is_test ? 'tests' : 'all' });
+    this.choose(positionOf());
   }
 
-  #set(correction: NewCorrection): void {
-    this.#revision += 1;
-    this.#show(correction.photo, correction.label);
+  #step(photos: readonly ListedPhoto[], label: string | null, { isMove } = { isMove: false }): void {
+    const labelOfPerson = ({ id }: ListedPhoto): string | null =>
+      this.corrections.get(id) ?? this.stranded.get(id) ?? null;
+    const changes = photos.map((photo) => ({ photo, before: labelOfPerson(photo), isOvertaken: false }));
+    this.#steps.push({ changes, isMove });
+    this.#set(photos.map(({ id }) => ({ photo: id, label, replaces: null })));
+  }
+
+  #set(corrections: readonly NewCorrection[]): void {
+    this.#revision += corrections.length;
+    for (const correction of corrections) {
+      this.#show(correction.photo, correction.label);
+      this.unsaved.add(correction);
+    }
     this.counts = countsOf(this.review.photos, this);
-    this.unsaved.add(correction);
   }
 
   #show(photo: string, label: string | null): void {
-    if (label === null) this.corrections.delete(photo);
-    else this.corrections.set(photo, label);
+    this.corrections.delete(photo);
+    this.stranded.delete(photo);
+    if (label !== null) (this.#classes.has(label) ? this.corrections : this.stranded).set(photo, label);
   }
 }

@@ -1,17 +1,20 @@
 /** Chooses and orders the photos of each view. */
-import type { ListedPhoto } from '../schemas/generated/review';
+import type { ListedPhoto, Review } from '../schemas/generated/review';
 
 /** The class that the person has given each checked photo, by its id. */
 export type Corrections = ReadonlyMap<string, string>;
 
 export interface Labels {
   readonly corrections: Corrections;
+  /** The person's labels whose class the run lacks, by photo. These photos count as unchecked. */
+  readonly stranded: ReadonlyMap<string, string>;
   /** The classes that the person's labels have carried over, by photo, where they differ from the labeller's. */
   readonly carried: ReadonlyMap<string, string | null>;
 }
 
 export type View =
-  { readonly kind: 'unchecked' | 'all' | 'unlabelled' | 'checked' } | { readonly kind: 'class'; readonly name: string };
+  | { readonly kind: 'unchecked' | 'all' | 'unlabelled' | 'checked' | 'tests' }
+  | { readonly kind: 'class'; readonly name: string };
 
 export interface Section {
   /** The heading. A view with one section needs none. */
@@ -65,6 +68,8 @@ export function sectionsOf(
       return only((photo) => labelOf(photo, labels) === null);
     case 'class':
       return only((photo) => labelOf(photo, labels) === view.name);
+    case 'tests':
+      return only((photo) => photo.is_test);
     case 'all': {
       const byLabel = new Map<string | null, ListedPhoto[]>([null, ...classes].map((name) => [name, []]));
       for (const photo of ordered) byLabel.get(labelOf(photo, labels))?.push(photo);
@@ -108,8 +113,8 @@ export function countsOf(photos: readonly ListedPhoto[], labels: Labels): Counts
   return counts;
 }
 
-/** Return how many of all `photos` belong in a view. An open view also keeps showing those that have just left it. */
-export function sizeOf(view: View, counts: Counts, photos: number): number {
+/** Return how many photos belong in a view. An open view also keeps showing those that have just left it. */
+export function sizeOf(view: View, counts: Counts, review: Review): number {
   switch (view.kind) {
     case 'unchecked':
       return counts.open;
@@ -120,7 +125,9 @@ export function sizeOf(view: View, counts: Counts, photos: number): number {
     case 'class':
       return counts.byLabel.get(view.name) ?? 0;
     case 'all':
-      return photos;
+      return review.photos.length;
+    case 'tests':
+      return review.tests.length;
   }
 }
 

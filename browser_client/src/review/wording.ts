@@ -15,6 +15,9 @@ export function stateOf(photo: ListedPhoto, labels: Labels): PhotoState {
 
 /** Say who has given the photo's label. */
 export function originOf(photo: ListedPhoto, labels: Labels): string {
+  const stranded = labels.stranded.get(photo.id);
+  if (stranded !== undefined) return `You said ${stranded}, which this run lacks`;
+  if (photo.is_test && !labels.corrections.has(photo.id)) return 'A test photo, so it shows no guess';
   const probability = photo.probability === null ? '' : ` (${percent(photo.probability)})`;
   switch (stateOf(photo, labels)) {
     case 'corrected':
@@ -35,5 +38,11 @@ export function originOf(photo: ListedPhoto, labels: Labels): string {
 
 export const baseName = (file: string): string => file.replace(/^.*[/\\]/s, '');
 
-const VIEW_TITLES = { unchecked: 'Unchecked', all: 'All by class', unlabelled: 'No label', checked: 'Checked' };
+const VIEW_TITLES = {
+  unchecked: 'Unchecked',
+  all: 'All by class',
+  unlabelled: 'No label',
+  checked: 'Checked',
+  tests: 'Test photos',
+};
 export const titleOf = (view: View): string => (view.kind === 'class' ? view.name : VIEW_TITLES[view.kind]);

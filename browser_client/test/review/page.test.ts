@@ -16,7 +16,14 @@ useDom();
 const CLASSES = ['apple', 'pear', 'pineapple', 'plum'];
 
 function photo(id: string, label: string | null, more: Partial<ListedPhoto> = {}): ListedPhoto {
-  const facts = { is_from_folder: false, probability: 0.5, runners_up: [], correction: null, correction_number: 0 };
+  const facts = {
+    is_from_folder: false,
+    is_test: false,
+    probability: 0.5,
+    runners_up: [],
+    correction: null,
+    correction_number: 0,
+  };
   return { id, file: `photos/${id}.jpg`, label, guess: label, ...facts, ...more };
 }
 
@@ -58,8 +65,10 @@ describe('the page', () => {
       run: 'r',
       file: 'r.csv',
       command: '',
+      is_at_site: false,
       classes: CLASSES,
       photos: PHOTOS,
+      tests: [],
       advice,
       problem: '',
     };
@@ -191,7 +200,7 @@ test('among many classes, each reason to offer one early has its rank', () => {
   const chosen = photo('a', 'first label', { runners_up: ['second', 'third'] });
   const photos = [chosen, photo('b', 'first label'), photo('c', 'other'), photo('d', 'kept')];
   const corrections = new Map(Object.entries({ b: 'same mistake', c: 'used', d: 'kept' }));
-  const labels = { corrections, carried: new Map([['a', 'red fox']]) };
+  const labels = { corrections, stranded: new Map(), carried: new Map([['a', 'red fox']]) };
   expect(choices.for(chosen, photos, labels)).toEqual([...early, '2 cents', 'other', 'kept']);
   expect([0, 1, 8, 9].map((place) => choices.keyOf(place))).toEqual(['1', null, '9', null]);
 });

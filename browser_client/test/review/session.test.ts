@@ -19,6 +19,7 @@ const photo = (id: string, label: string | null, probability: number | null = 0.
   file: `${id}.jpg`,
   label,
   is_from_folder: false,
+  is_test: false,
   guess: label,
   probability,
   runners_up: [],
@@ -29,8 +30,10 @@ const reviewOf = (...photos: ListedPhoto[]): Review => ({
   run: 'shop',
   file: 'labels/shop.csv',
   command: '',
+  is_at_site: false,
   classes: CLASSES,
   photos,
+  tests: [],
   advice: {
     listing: photos.map(({ id }) => id).join(),
     order: [...photos.keys()],
@@ -74,7 +77,7 @@ test('a labelled photo stays in sight, but no longer counts as unchecked', () =>
   const { session } = opened();
   session.correct('pear');
   expect(session.shown).toHaveLength(2);
-  expect(sizeOf(session.view, session.counts, REVIEW.photos.length)).toBe(1);
+  expect(sizeOf(session.view, session.counts, REVIEW)).toBe(1);
 });
 
 test('an undo during a save is sent after it', async () => {
@@ -171,14 +174,16 @@ test('without probabilities, the page begins with the photos that have no label'
 test('among many classes, an earlier correction of the same label gets an early key', () => {
   const choices = new Choices([...'abcdefghij', 'green apple', 'red apple', 'lime']);
   const photos = [photo('1', 'red apple', 0), photo('2', 'red apple', 0)];
-  const offered = choices.for(photos[1]!, photos, { corrections: new Map([['1', 'lime']]), carried: new Map() });
+  const offered = choices.for(photos[1]!, photos, {
+    corrections: new Map([['1', 'lime']]),
+    stranded: new Map(),
+    carried: new Map(),
+  });
   expect(offered.slice(0, 4)).toEqual(['red apple', 'lime', 'green apple', 'a']);
   const withRunnersUp = { ...photos[1]!, runners_up: ['j', 'c'] };
-  expect(choices.for(withRunnersUp, photos, { corrections: new Map(), carried: new Map() }).slice(0, 3)).toEqual([
-    'red apple',
-    'j',
-    'c',
-  ]);
+  expect(
+    choices.for(withRunnersUp, photos, { corrections: new Map(), stranded: new Map(), carried: new Map() }).slice(0, 3),
+  ).toEqual(['red apple', 'j', 'c']);
 });
 
 test('unsaved corrections go only to a review server on this machine', () => {
@@ -218,4 +223,48 @@ test.each([
   const session = new Session({ load: fail, save: fail }, REVIEW, opened().session.unsaved, () => undefined);
   await session.refresh();
   expect(session.isRunDeleted).toBe(isDeleted);
+});
+
+const withLabel = (id: string, correction: string): ListedPhoto => ({
+  ...photo(id, 'apple'),
+  correction,
+  correction_number: 7,
+});
+const RENAMED = reviewOf(withLabel('a', 'quince'), withLabel('b', 'quince'), withLabel('c', 'fig'));
+
+test('one step moves the labels of a class that the run lacks, and one undo moves them back', async () => {
+  const { session, saves } = opened(RENAMED);
+  expect([session.corrections.size, session.counts.open]).toEqual([0, 3]);
+  session.move('quince', 'pear');
+  expect(Object.fromEntries(session.corrections)).toEqual({ a: 'pear', b: 'pear' });
+  expect(session.shown.map(({ id }) => id)).toEqual(['c']);
+  await saves[0]!.end();
+  session.undo();
+  expect(saves[1]!.sent).toEqual(['a', 'b'].map((id) => ({ photo: id, label: 'quince', replaces: 1 })));
+  expect(Object.fromEntries(session.stranded)).toEqual({ a: 'quince', b: 'quince', c: 'fig' });
+  expect(session.said).toBe('2 labels moved back to quince');
+});
+
+test('undoing a label restores that of a class that the run lacks', async () => {
+  const { session, saves } = opened(RENAMED);
+  session.correct('pear');
+  await saves[0]!.end();
+  session.undo();
+  expect(saves[1]!.sent).toEqual([{ photo: 'a', label: 'quince', replaces: 1 }]);
+});
+
+test('test photos have a view of their own, which goes on after the last label, and count in no other', () => {
+  const tests = ['x', 'y', 'z'].map((id) => ({ ...photo(id, null, null), is_test: true }));
+  const { session } = opened({ ...REVIEW, tests });
+  session.open({ kind: 'tests' });
+  session.confirm();
+  expect(session.canUndo).toBe(false);
+  session.correct('pear');
+  session.open({ kind: 'all' });
+  expect([session.shown.length, session.counts.corrected]).toEqual([2, 0]);
+  session.open({ kind: 'tests' });
+  expect(session.chosen?.id).toBe('y');
+  session.open({ kind: 'all' });
+  session.undo();
+  expect([session.view.kind, session.chosen?.id]).toEqual(['tests', 'x']);
 });

@@ -21,6 +21,7 @@ class ListedPhoto(Frozen):
     file: str
     label: str | None = Field(description="its class without any correction; null if the labeller was unsure")
     is_from_folder: bool = Field(description="whether that class is the one of its folder")
+    is_test: bool = Field(description="whether it only measures accuracy; it then has no label and no guess")
     guess: str | None = Field(description="the labeller's best class")
     probability: float | None = Field(description="of that class")
     runners_up: tuple[str, ...] = Field(description="the labeller's next classes, the likeliest first")
@@ -48,7 +49,7 @@ class Review(Frozen):
     is_at_site: bool = Field(description="whether a site keeps the list, and uses its labels in the next round")
     classes: tuple[str, ...]
     photos: tuple[ListedPhoto, ...]
-    tests: tuple[ListedPhoto, ...] = Field(description="photos that only measure accuracy, in a random order")
+    tests: tuple[ListedPhoto, ...] = Field(description="the test photos, in a random order")
     advice: Advice
     problem: str = Field(description="what the person should know about the CSV file; may be empty")
 

@@ -81,6 +81,7 @@ def _review(labels: LabelList) -> Review:
             file=entry.file,
             label=entry.label,
             is_from_folder=entry.given_by == "folder",
+            is_test=entry.given_by == "test",
             guess=entry.guess,
             probability=entry.probability,
             runners_up=runners_up,

@@ -11,6 +11,7 @@ export const ListedPhoto = record({
   file: text(),
   label: optional(text()),
   is_from_folder: flag,
+  is_test: flag,
   guess: optional(text()),
   probability: optional(real),
   runners_up: list(text()),

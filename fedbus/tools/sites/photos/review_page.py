@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from fedbus.bus.errors import FedbusError
 
 POLL_S = 0.5
-_RETRY_S = 3.0
+RETRY_S = 3.0
 log = logging.getLogger(__name__)
 
 
@@ -36,7 +36,7 @@ async def serve_review(site_folder: Path) -> None:
             if reason != logged:
                 log.warning("this site does not serve the review page for now: %s", reason)
             logged = reason
-        await asyncio.sleep(_RETRY_S)
+        await asyncio.sleep(RETRY_S)
 
 
 async def _serve(file: Path) -> None:
