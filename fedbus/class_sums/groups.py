@@ -6,7 +6,8 @@ the same few means, from which no single photo's features follow.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import math
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -17,6 +18,10 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
 
 Indices = NDArray[np.intp]
+_POWER_STEPS = 8
+_REFINEMENTS = 3
+_SMALLEST_SIDE = 0.05
+"""The least share of a part on each side of a cut. Cutting off one group at a time would take quadratic time."""
 
 
 class Group(NamedTuple):
@@ -40,11 +45,48 @@ def new_groups(features: NDArray[np.floating], weights: NDArray[np.floating], si
         features: [photos, width], of photos that are in no group yet.
         weights: how much each counts in each class as far as that is known, [photos, classes].
     """
+    if len(features) < size:
+        return []
     units = unit_rows(features.astype(np.float64))
     lengths = np.linalg.norm(features, axis=1)
-    order = np.argsort(weights.argmax(axis=1), kind="stable")
-    parts = np.array_split(order, len(order) // size) if len(order) >= size else []
+    centred = units - units.mean(axis=0)
+    # Looks and classes count about alike, so that a group of a rare class stays together if it can.
+    spread = math.sqrt(np.vdot(centred, centred) / len(centred))
+    points = np.hstack([centred, spread * weights], dtype=np.float32)
+    parts = _divided(points, size)
     return [Group(photos, units[photos].mean(axis=0), float(lengths[photos].mean())) for photos in parts]
+
+
+def _divided(points: NDArray[np.float32], size: int) -> Iterator[Indices]:
+    """Cut the points in two again and again, into as many parts of at least ``size`` as they can fill."""
+    parts = [np.arange(len(points))]
+    while parts:
+        part = parts.pop()
+        if len(part) < 2 * size:
+            yield np.sort(part)
+        else:
+            parts += [part[half] for half in _halves(points[part], size)]
+
+
+def _halves(points: NDArray[np.float32], size: int) -> list[Indices]:
+    """Return the two sides of the cut that separates best, as in 2-means from the widest direction."""
+    count = len(points)
+    centred = points - points.mean(axis=0)
+    direction = centred[np.einsum("pw,pw->p", centred, centred).argmax()]
+    for _ in range(_POWER_STEPS):
+        direction = centred.T @ (centred @ direction)
+        direction /= np.linalg.norm(direction) or 1
+    fewest = max(size, int(_SMALLEST_SIDE * count))
+    cuts = np.arange(fewest, count - fewest + 1)
+    # Any other cut would leave photos for one group fewer.
+    cuts = cuts[cuts % size <= count % size]
+    for _ in range(_REFINEMENTS):
+        places = centred @ direction
+        order = np.argsort(places, kind="stable")
+        before = np.cumsum(places[order], dtype=np.float64)[cuts - 1]
+        cut = cuts[(before * before / (cuts * (count - cuts))).argmax()]
+        direction = centred[order[:cut]].sum(axis=0)
+    return np.split(order, [cut])
 
 
 def sums_of_groups(groups: Sequence[Group], weights: NDArray[np.floating]) -> ClassSums:

@@ -1,14 +1,25 @@
-"""The update of a site whose photos a teacher labels, and the head that follows from all such updates."""
+"""Define the update of a site whose photos a teacher labels, and solve the head from all such updates.
+
+Means of groups blur rare classes, so the head adds the logits of three parts:
+
+- **The teacher** keeps what the groups have lost, as far as the owners' labels leave its guesses standing.
+- **A discriminant analysis** fits the classes to these photos, also without any label.
+- **A ridge regression** of the groups' class shares separates classes that share groups. It takes over from the teacher.
+
+``python -m benchmarks.labels.sites`` measures the result.
+"""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.algebra import dot, inverse_factor, product, row_sums
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
 from fedbus.agents.core.learning.integer_sums import UNIT, Floats
 from fedbus.class_sums.discriminant import FOR_PROBABILITIES, solve_head
@@ -18,45 +29,75 @@ if TYPE_CHECKING:
     from fedbus.agents.core.labels.caption_teacher import CaptionTeacher
     from fedbus.agents.core.labels.teaching import Lesson
 
+LABELS_OF_A_REVIEW = 5
+"""A site with fewer labels from a person is *unreviewed*."""
+_UNREVIEWED_WEIGHT = 1 / 8
+"""The weight of such a site's photos. Else the teacher's mistakes there would outvote the other owners' labels."""
+_OF_TEACHER, _OF_DISCRIMINANT, _OF_REGRESSION = 0.7, 0.5, 5.5
+"""The factors of the three parts. Together they give about calibrated probabilities."""
+_PENALTY = 0.03
+"""That of the ridge regression, for features of length 1."""
+_LEAD_OF_A_CLASS = 3.0
+"""To the teacher, a photo is "everything else" if its best class has a logit so far below the usual one."""
+_USUAL_LENGTH = 12.0
+"""The length of SigLIP 2's features. Until sums tell it, it scales the probabilities, and changes no class."""
+
 
 @dataclass(frozen=True)
 class TaughtSums:
     """The sums of one site or of several. All values add up, so masks can hide them.
 
     Attributes:
-        sums: those of the groups' means, with their Gram matrix.
+        sums: those of the groups' means, with their Gram matrix. Unreviewed sites count less in them.
         confirmed: for each class, the number of sites at which a person has given it to a photo.
+        photos: the number of photos in the sums.
+        kept: the weight of those whose class is still the teacher's best.
     """
 
     sums: ClassSums
     confirmed: Floats
+    photos: int
+    kept: float
 
     @staticmethod
     def size(shape: HeadShape) -> int:
         """Return the number of values in an update."""
-        return shape.sums(with_gram=True) + shape.classes
+        return shape.sums(with_gram=True) + shape.classes + 2
 
     @classmethod
     def of(cls, groups: Sequence[Group], lesson: Lesson) -> TaughtSums:
         """Return a site's update. It needs a group. The groups' indices are those of the lesson's photos."""
+        weight = 1 if len(lesson.known) >= LABELS_OF_A_REVIEW else _UNREVIEWED_WEIGHT
+        sums = sums_of_groups(groups, weight * lesson.weights(lesson.guesses))
         confirmed = ~np.isin(np.arange(lesson.scores.shape[1]), lesson.unconfirmed)
-        return cls(sums_of_groups(groups, lesson.weights(lesson.guesses)), confirmed.astype(np.float64))
+        grouped = np.concatenate([group.photos for group in groups])
+        used = grouped[lesson.guesses[grouped] >= 0]
+        unchanged = np.count_nonzero(lesson.guesses[used] == lesson.teaching.teacher[used].argmax(axis=1))
+        kept = math.fsum(sums.counts) * unchanged / max(len(used), 1)
+        return cls(sums, confirmed.astype(np.float64), len(used), kept)
 
     @classmethod
     def read(cls, integers: NDArray[np.int64], shape: HeadShape) -> TaughtSums:
         """Unpack what ``integers`` returns, or the total of several such arrays."""
-        sums, confirmed = np.split(integers / UNIT, [shape.sums(with_gram=True)])
-        return cls(ClassSums.read(sums, shape), confirmed)
+        sums, confirmed, (photos, kept) = np.split(integers / UNIT, [shape.sums(with_gram=True), -2])
+        return cls(ClassSums.read(sums, shape), confirmed, round(photos), float(kept))
 
     def integers(self) -> NDArray[np.int64]:
         """Return the values in fixed point, as an update has them."""
-        return np.concatenate([self.sums.integers(), np.rint(self.confirmed * UNIT).astype(np.int64)])
+        further = np.rint(np.array([*self.confirmed, self.photos, self.kept]) * UNIT)
+        return np.concatenate([self.sums.integers(), further.astype(np.int64)])
 
     def check(self, most_examples: int, sites: int = 1) -> None:
         """Raise ImpossibleSumsError unless so many sites with up to so many photos in all can have these sums."""
         self.sums.check(most_examples, has_weights=True)
         if not np.isin(self.confirmed, np.arange(sites + 1)).all():
             raise ImpossibleSumsError(f"the confirmations of the classes are not those of up to {sites} sites")
+        # Rounding can take a little from the weights.
+        fewest_weight = math.floor(self.photos * _UNREVIEWED_WEIGHT / 2)
+        if not fewest_weight <= self.sums.examples <= self.photos <= most_examples:
+            raise ImpossibleSumsError("the number of photos does not fit their weights")
+        if not 0 <= self.kept <= self.sums.examples:
+            raise ImpossibleSumsError("more photos keep the teacher's class than there are")
 
     @property
     def unconfirmed(self) -> tuple[int, ...]:
@@ -73,8 +114,53 @@ def taught_head(total: TaughtSums | None, teacher: CaptionTeacher, classes: Sequ
         SingularError: the Gram matrix does not belong to the sums.
     """
     if total is None or not total.sums.examples:
-        head = np.zeros((len(classes), teacher.captions.shape[1]))
-        head[[classes.index(name) for name in teacher.classes[: len(teacher.captions)]]] = teacher.captions
-        return head * teacher.scale
-    sums = total.sums
-    return solve_head(sums, sums.examples, None, FOR_PROBABILITIES) * float(sums.counts.sum()) / sums.length
+        return _teacher_head(teacher, classes, None) / _USUAL_LENGTH
+    weight = math.fsum(total.sums.counts)
+    # Only the sites' weights relative to each other matter, so each photo counts once on average.
+    sums = _scaled(total.sums, total.photos / weight)
+    standing = total.kept / weight
+    reliance = standing * standing
+    head = (
+        _OF_TEACHER * reliance * _teacher_head(teacher, classes, sums)
+        + _OF_DISCRIMINANT * solve_head(sums, total.photos, None, FOR_PROBABILITIES)
+        + _OF_REGRESSION * (1 - reliance) * _regression(sums)
+    )
+    # The three parts take features of length 1.
+    return head * total.photos / sums.length
+
+
+def _scaled(sums: ClassSums, factor: float) -> ClassSums:
+    assert sums.gram is not None
+    return replace(
+        sums,
+        counts=factor * sums.counts,
+        by_class=factor * sums.by_class,
+        length=factor * sums.length,
+        gram=factor * sums.gram,
+    )
+
+
+def _regression(sums: ClassSums) -> Floats:
+    """Return the weights that predict the classes' shares in a group from its mean."""
+    assert sums.gram is not None
+    factor = inverse_factor(sums.gram + _PENALTY * np.eye(len(sums.gram)))
+    return product(product(sums.by_class, factor.T), factor)
+
+
+def _teacher_head(teacher: CaptionTeacher, classes: Sequence[str], sums: ClassSums | None) -> Floats:
+    """Return the teacher's logits as weights for features of length 1, up to a constant."""
+    shown = [classes.index(name) for name in teacher.classes[: len(teacher.captions)]]
+    captions = teacher.scale * teacher.captions.astype(np.float64)
+    head = np.empty((len(classes), teacher.width))
+    # The teacher's rule for the class for everything else is not linear, so that class gets a substitute.
+    if sums is not None and (photos := math.fsum(sums.counts[shown])):
+        usual_logit = dot(captions, sums.by_class[shown]) / photos
+        centre = row_sums(sums.by_class.T) / math.fsum(sums.counts)
+        # Every photo's product with this is about 1.
+        constant = centre / (dot(centre, centre) or 1)
+        head[:] = (usual_logit - _LEAD_OF_A_CLASS) * constant
+    else:
+        broad = teacher.scale * teacher.broad_captions.astype(np.float64)
+        head[:] = row_sums(broad.T) / max(len(broad), 1)
+    head[shown] = captions
+    return head
