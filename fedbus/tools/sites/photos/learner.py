@@ -123,8 +123,8 @@ class PhotoLearner(SiteLearner[Vector]):
         if not latest.groups:
             raise SiteProblemError("few_photos", "the site has no group of photos")
         taught = TaughtSums.of(latest.groups, latest.lesson)
-        if taught.sums.examples > MAX_WEIGHT:
-            message = f"this site has {taught.sums.examples:,} photos, and class sums take up to {MAX_WEIGHT:,}"
+        if taught.photos > MAX_WEIGHT:
+            message = f"this site has {taught.photos:,} photos, and class sums take up to {MAX_WEIGHT:,}"
             raise SiteProblemError("too_large", message, hint="join with a sample of them")
         self._in_last_sums = self._labelled
         grouped = np.concatenate([group.photos for group in latest.groups])
@@ -137,7 +137,7 @@ class PhotoLearner(SiteLearner[Vector]):
             number_of(len(latest.lesson.known), "labels"),
         )
         # This number follows from the sums, so it tells nothing more.
-        return Trained(NO_DELTA, max(1, taught.sums.examples), sums=taught.integers())
+        return Trained(NO_DELTA, max(1, taught.photos), sums=taught.integers())
 
     def evaluate(self, model: Vector, task: LocalTask) -> Problem:
         """Return that there are no sums of losses. ``scores`` takes their place."""
