@@ -192,6 +192,9 @@ def _needs_build(model: Path, draft: Draft) -> bool:
     if str(model) in FITS:
         # These are the names of statistical models, such as "linear".
         return True
+    if draft.is_on(fields.SITES) and fields.CLASSES in draft:
+        # The sites' teacher is always built.
+        return True
     if fields.VISITORS in draft:
         # Visitors bring their own examples, so there are no data to go by. An existing folder without artifacts is then
         # a saved pretrained model.

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.bus.schemas.values import Frozen, Name, Ref
+from fedbus.bus.schemas.values import Frozen, Name, Ref, optional
 
 MAX_FILES = 32
 """Most files of a model. Training artifacts have about ten."""
@@ -25,11 +25,13 @@ class Study(Frozen):
     artifacts: Ref
     base_model: Ref
     files: tuple[Ref, ...] = Field(max_length=MAX_FILES, description="the files that the artifacts list")
+    teacher: Ref | None = optional(None, "the teacher that the dataset names, if sites label their own photos")
 
     @property
     def objects(self) -> list[Ref]:
         """All objects of the new run, each once."""
-        return list(dict.fromkeys((self.dataset, self.artifacts, self.base_model, *self.files)))
+        refs = (self.dataset, self.artifacts, self.base_model, *self.files, self.teacher)
+        return list(dict.fromkeys(filter(None, refs)))
 
 
 class OwnRuns(Frozen):

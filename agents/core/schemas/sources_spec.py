@@ -77,7 +77,7 @@ class SourcesSpec(Frozen):
     classes: tuple[str, ...] = setting(
         (),
         "Your own classes, for a new head of the pretrained model. A labeller finds them in the photos, or visitors "
-        "choose among them. For photos on the server, SigLIP 2 is then the default labeller and model. "
+        "choose among them. For photos on the server or at sites, SigLIP 2 is then the default labeller and model. "
         "Give names with commas between them, or a file with one on each line. To describe them to "
         "the labeller or to a text encoder, give a CSV file with the header name,description.",
         default_text="those of the model",

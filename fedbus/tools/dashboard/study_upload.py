@@ -16,6 +16,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.labels.caption_teacher import MAX_TEACHER_BYTES
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.research import Study
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -86,6 +87,8 @@ def _check_sizes(study: Study) -> None:
     documents = [study.dataset, study.artifacts, *(ref for ref in study.objects if ref.media_type == JSON_TYPE)]
     if any(ref.size > MAX_DOCUMENT_BYTES for ref in documents):
         raise InvalidRequestError(f"a schema or a manifest has at most {MAX_DOCUMENT_BYTES >> 20} MiB")
+    if study.teacher and study.teacher.size > MAX_TEACHER_BYTES:
+        raise InvalidRequestError(f"a teacher has at most {MAX_TEACHER_BYTES >> 20} MiB")
 
 
 def _check_complete(study: Study, folder: Path) -> None:
@@ -97,8 +100,9 @@ def _check_complete(study: Study, folder: Path) -> None:
         listed = {reference.ref for reference in references(ManifestFiles.model_validate_json(content))}
     except ValidationError as error:
         raise InvalidRequestError(describe_error(error)) from None
-    # Sites keep their examples, so a valid dataset refers to no object at all.
-    if any(references(dataset)) or listed != set(study.files):
+    # Sites keep their examples, so a valid dataset refers to no other object than its teacher.
+    has_other_objects = any(references(dataset.model_copy(update={"teacher": None})))
+    if has_other_objects or dataset.teacher != study.teacher or listed != set(study.files):
         raise InvalidRequestError("the run names objects that the request does not contain")
     if TRAINABLE not in manifest.files or manifest.files[TRAINABLE].size != study.base_model.size:
         raise InvalidRequestError("the first model does not fit its manifest")

@@ -252,6 +252,11 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> D
         if any(field in changes for field in (fields.CODE, fields.INITIAL, fields.PYTHON)):
             raise RunFileError(f"{started.run} has no own code", hint="start a new run with `sources.code`")
         return changes
+    if config.teaches_sites and (fields.LABELLING in changes or changes.table(fields.SOURCES)):
+        raise RunFileError(
+            f"a run that continues {started.run} has its classes and its teacher",
+            hint="start a new run with `sources.classes`, without --from; the sites keep their labels",
+        )
     changes = _without_files(started, changes)
     # The sites are those of the earlier run by default. Only a live bus can check their invitations.
     assert isinstance(bus, Bus | SiteDirectory), "simulations have called check_on_server"

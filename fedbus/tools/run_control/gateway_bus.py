@@ -24,6 +24,7 @@ from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.obstacles import Obstacle, ServerStatus
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.research import InvitedSites, OwnRuns, Study
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import (
     GatewayConnection,
@@ -214,6 +215,7 @@ class GatewayBus:
     async def _start(self, started: RunStarted) -> bool:
         """Upload a run as one body: a line of JSON that describes it, followed by the bytes of its objects."""
         manifest = ManifestFiles.model_validate_json(await self.objects.get(started.artifacts))
+        dataset = RunDataset.model_validate_json(await self.objects.get(started.dataset))
         study = Study(
             run=started.run,
             config=started.config,
@@ -221,6 +223,7 @@ class GatewayBus:
             artifacts=started.artifacts,
             base_model=started.base_model,
             files=tuple(reference.ref for reference in references(manifest)),
+            teacher=dataset.teacher,
         )
         first_line = f"{study.model_dump_json()}\n".encode()
         contents = [await self.objects.get(ref) for ref in study.objects]

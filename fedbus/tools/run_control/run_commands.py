@@ -22,7 +22,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import ConflictingEventError, FedbusError
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, newest_data
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.tools.run_control.accountability import local_user
@@ -53,9 +53,9 @@ class RunRefusedError(FedbusError):
 class RoundRefusedError(FedbusError):
     """The round cannot start: its run is finished, has fewer rounds, or the previous round has no model yet.
 
-    Later rounds start by themselves. To continue a finished run, use `fedbus run start --from RUN`. If another program
-    published `round.started`, this reason is on the dead letters. A request that only came too early still counts
-    later.
+    Later rounds start by themselves, unless sites label their own photos. To continue a finished run, use
+    `fedbus run start --from RUN`. If another program published `round.started`, this reason is on the dead letters. A
+    request that only came too early still counts later.
     """
 
     code = "round_refused"
@@ -103,7 +103,8 @@ async def begin_run(
         await check_free(bus, run)
         raise
     # The provider "truth" takes the labels from the dataset, so it depends on no setting of the labeller.
-    if awaits_labeller and config.labelling.provider != "truth":
+    # Sites label their photos themselves.
+    if awaits_labeller and config.labelling.provider != "truth" and not config.teaches_sites:
         await _check_refusal(bus, run)
     if first_round:
         await bus.publish(RoundStarted(run=run, round=1))
@@ -116,6 +117,17 @@ def _names_people(config: RunConfig, simulated: Simulated | None) -> bool:
     A simulation must give the same events for any person, and the events of other runs can be public.
     """
     return bool(config.sites) and simulated is None
+
+
+async def round_to_request(bus: EventBus, run: str) -> int:
+    """Return the round that a request without a number means: the first, or the next if rounds come on request.
+
+    While that round is open, it stays the same. So a repeated request starts no further one.
+    """
+    if not (await find_run(bus, run)).config.teaches_sites:
+        return 1
+    newest = await newest_data(bus, ModelPublished, run=run)
+    return newest.round + 1 if newest else 1
 
 
 async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
@@ -221,5 +233,8 @@ async def check_round(bus: EventBus, run: str, number: int) -> None:
         return
     if (reason := state.rejection_reason(number)) is not None:
         another = f"start another run from its model: fedbus run start --from {run}"
-        hint = another if state.finished else "later rounds start automatically"
+        following = "later rounds start automatically"
+        if state.started.config.teaches_sites:
+            following = f"fedbus round start {run} starts the next one"
+        hint = another if state.finished else following
         raise RoundRefusedError(reason, hint=hint)

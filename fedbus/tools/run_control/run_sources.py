@@ -128,6 +128,7 @@ class SiteSources:
         held_out: examples on which the server measures the models of visitors.
         trusted: the trusted examples of a run with class sums.
         base_model: the only file of a plan, which therefore needs no folder ``artifacts``.
+        teacher: the serialised ``CaptionTeacher``, if sites label their own photos.
     """
 
     artifacts: Path
@@ -138,6 +139,7 @@ class SiteSources:
     held_out: Dataset | None = None
     trusted: Dataset | None = None
     base_model: bytes = b""
+    teacher: bytes = b""
 
 
 AnySources = RunSources | RunObjects | DataForModel | SiteSources

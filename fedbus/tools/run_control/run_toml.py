@@ -24,12 +24,15 @@ _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE st
 # One of these examples follows the head.
 _SOURCES_ON_SERVER = '# artifacts = "DIR"\n# data = "DIR"\n# held_out = "DIR"\n# '
 _SOURCES_AT_SITES = '# like = "schema.json"\n# code = "FILE.py"\n'
+_SOURCES_WITH_TEACHER = '# classes = ["NAME", "NAME"]\n'
 _SOURCES_FOR_VISITORS = '# artifacts = "DIR"\n'
 
 
 def as_toml(started: RunStarted) -> str:
     """Return a run file that starts the same run again on the same bus."""
-    if started.config.sites:
+    if started.config.teaches_sites:
+        example = _SOURCES_WITH_TEACHER
+    elif started.config.sites:
         example = _SOURCES_AT_SITES
     elif started.config.population.takes_places:
         example = _SOURCES_FOR_VISITORS

@@ -10,6 +10,8 @@ def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
     """Return a sentence for each thing that the sites do not take over. A run without sites has none."""
     if new.is_study:
         return ["All analyses begin anew."]
+    if new.teaches_sites:
+        return ["The sites send their sums again. They keep their labels, features and groups."]
     if new.learning.converges or (new.sites and new.sends_sums):
         return ["The fit begins anew, with the same schema and settings."]
     if not new.sites:

@@ -99,9 +99,11 @@ async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSourc
         check_methods(config, manifest)
     held_out = await _put_labelled(bus, sources.held_out)
     trusted = await _put_labelled(bus, sources.trusted)
-    dataset = await put_document(
-        bus.objects, RunDataset(users=_real_users(config), held_out=held_out, trusted=trusted, **sources.fields)
+    teacher = await bus.objects.put(sources.teacher, media_type=MEDIA_TYPE) if sources.teacher else None
+    described = RunDataset(
+        users=_real_users(config), held_out=held_out, trusted=trusted, teacher=teacher, **sources.fields
     )
+    dataset = await put_document(bus.objects, described)
     if sources.base_model:
         await bus.objects.put(sources.base_model, media_type=manifest.files[TRAINABLE].media_type)
         artifacts = await put_document(bus.objects, manifest)
@@ -167,6 +169,12 @@ async def _earlier_dataset(bus: EventBus, config: RunConfig, ref: Ref) -> RunDat
             f"the run's dataset {ref.name} is malformed: {describe_error(error)}",
             hint="replace [objects] by files under [sources]",
         ) from None
+    if config.teaches_sites and dataset.teacher is None:
+        raise DataMismatchError("the earlier run has no teacher", hint="start a new run with `sources.classes`")
+    if dataset.teacher and not config.teaches_sites:
+        raise DataMismatchError(
+            "the earlier run's sites label their own photos", hint="keep its `sites`, its labeller and its strategy"
+        )
     # Sites keep their held-out examples too. So a stored held-out part shows whether the data are on the server.
     has_held_out = dataset.held_out is not None
     if has_held_out == config.has_held_out:

@@ -11,6 +11,6 @@ Open ``preparer.py`` first, which lists the steps.
 - Data on the server: ``server_run``, ``server_data`` and ``raw_sources``.
 - Labels and classes: ``photo_labels``, ``true_labels``, ``labeller_ahead``, ``held_out_features``, ``own_classes``
   and ``given_classes``.
-- Sites and visitors: ``site_run``, ``site_model``, ``visitor_run`` and ``labelled_files``.
+- Sites and visitors: ``site_run``, ``site_model``, ``teacher_run``, ``visitor_run`` and ``labelled_files``.
 - Ways to train: ``fit_run``, ``plan_run``, ``code_run``, ``code_settings``, ``new_head`` and ``recommended``.
 """

@@ -101,7 +101,7 @@ def check_own_classes(request: RunRequest) -> None:
 def _check_photos(source: Path | None, key: str = fields.DATA.key) -> None:
     if source is None:
         raise WrongUsageError(
-            "`sources.classes` needs `visitors.places`, or photos to label", hint=f"add `{key}=FOLDER`"
+            "`sources.classes` needs `sites`, `visitors.places`, or photos to label", hint=f"add `{key}=FOLDER`"
         )
     if not source.exists():
         raise PreparationError(f"{source} does not exist", hint="name a folder of photos")

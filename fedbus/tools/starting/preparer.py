@@ -27,6 +27,7 @@ from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.server_run import RunOnServer
 from fedbus.tools.starting.site_run import prepare_fit, prepare_training
+from fedbus.tools.starting.teacher_run import prepare_with_teacher, wants_teacher
 from fedbus.tools.starting.visitor_run import check_visitor_sources, prepare_for_visitors
 from fedbus.tools.starting.workspace import Workspace
 from fedbus.visitors.settings import with_places
@@ -62,7 +63,8 @@ class RunPreparer:
             FedbusError: settings contradict each other, or data, model or labeller cannot be used.
         """
         check_plan_sources(request)
-        request = read_fit(request, self._workspace.note_once)
+        if not wants_teacher(request):
+            request = read_fit(request, self._workspace.note_once)
         check_visitor_sources(request)
         if request.knows_sites or request.is_for_visitors:
             # The number of users is already final: one for each site, or one for each place. So a quorum that counts
@@ -95,6 +97,8 @@ class RunPreparer:
             return prepare_for_visitors(request, self._workspace)
         if names_plan(request):
             return prepare_plan(request, self._workspace)
+        if wants_teacher(request):
+            return prepare_with_teacher(request, self._workspace)
         if request.draft.is_on(fields.FIT):
             return prepare_fit(request, self._workspace)
         return prepare_training(request, self._workspace)

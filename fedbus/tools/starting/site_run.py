@@ -162,7 +162,10 @@ def _check_sources(spec: SourcesSpec, functions: frozenset[str], *, code_has_mod
     if not spec.code and (spec.initial or spec.python):
         raise WrongUsageError("`sources.initial` and `sources.python` are for own code", hint="add `sources.code`")
     if not (spec.code or spec.like):
-        raise WrongUsageError("a run at sites needs a schema of their data, or `sources.code`", hint=_SCHEMA_HINT)
+        raise WrongUsageError(
+            "a run at sites needs a schema of their data, or `sources.code`",
+            hint=f"{_SCHEMA_HINT}; unlabelled photos need only `sources.classes=NAME,NAME`",
+        )
     first_models = [model for model in (code_has_model, spec.model, spec.artifacts) if model]
     if len(first_models) > 1:
         raise WrongUsageError(

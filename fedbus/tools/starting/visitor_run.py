@@ -101,11 +101,6 @@ def _with_examples(request: RunRequest, sources: SiteSources, workspace: Workspa
 
 def check_visitor_sources(request: RunRequest) -> None:
     """Raise WrongUsageError if a request of any kind has sources that only make sense with visitors."""
-    if request.knows_sites and fields.CLASSES in request.draft and fields.VISITORS not in request.draft:
-        raise WrongUsageError(
-            "`sources.classes` needs `visitors.places`, or photos to label; the schema names the classes of sites",
-            hint="leave it out",
-        )
     may_have_class_sums = fields.STRATEGY not in request.draft or _has_class_sums(request)
     if request.source(fields.TRUSTED) and not (request.is_for_visitors and may_have_class_sums):
         raise WrongUsageError(_TRUSTED_NEEDS)

@@ -33,10 +33,11 @@ from fedbus.tools.cli.shared.round_option import round_choice
 from fedbus.tools.cli.shared.run_options import ConfigFile, RunName, prepare_in_terminal, print_notices, request_of
 from fedbus.tools.cli.shared.shared_options import RunArgument
 from fedbus.tools.cli.shared.token_options import for_researchers
+from fedbus.tools.cli.watching.run_phrases import steps_after_a_round
 from fedbus.tools.cli.watching.stall_diagnosis import report_if_not_started
 from fedbus.tools.run_control.from_run import Successor
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
+from fedbus.tools.run_control.run_commands import begin_round, begin_run, check_free, new_run_name, round_to_request
 from fedbus.tools.run_control.run_lookup import end_of, find_run, users_at_edges
 from fedbus.tools.run_control.run_models import RoundChoice
 from fedbus.tools.run_control.site_start import adapted_to_sites
@@ -70,6 +71,8 @@ def run_start(
     """Create a run: store its data and model on the bus, and label its examples.
 
     Start its first round with fedbus round start, or add --start-round. Later rounds start automatically.
+
+    With --sites and --classes, the sites need only unlabelled photos. Each round then comes on request.
     """
     run = valid_token(name or new_run_name())
     choice = round_to_start_from(from_run, from_round, config_file)
@@ -136,7 +139,8 @@ async def _begin(
         await _print_origin(bus, run, successor)
     # A fit has no strategy.
     method = f"{config.fit_in_words} from sums" if config.fit else config.strategy
-    console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
+    rounds = "rounds on request" if config.teaches_sites else config.rounds_in_words
+    console.print(f"{run}: {await _describe_users(bus, started)}, {rounds}, {method}")
     if config.population.shares_model:
         origin = "http://localhost:8000" if await missing_defence(bus, started) else "https://shop.example"
         console.print(
@@ -152,6 +156,8 @@ async def _begin(
         console.print(f"round 1 started; follow it with: fedbus watch {run}")
     else:
         console.print(f"start its first round with: fedbus round start {run}")
+    if config.teaches_sites:
+        console.print(*steps_after_a_round(run), sep="\n", soft_wrap=True)
     await _report_if_stalled(bus, run)
 
 
@@ -198,7 +204,10 @@ async def _report_if_stalled(bus: EventBus, run: str) -> None:
 @asynchronous
 async def round_start(
     run: RunArgument,
-    number: Annotated[int, typer.Option("--round", min=1, help="Number of the round.")] = 1,
+    number: Annotated[
+        int | None,
+        typer.Option("--round", min=1, help="Number of the round. Default: 1, or the next if rounds come on request."),
+    ] = None,
     quorum: Annotated[
         float | None,
         option_of("quorum.fraction", help=_QUORUM.help, limits=_QUORUM.limits, default_text="the run's quorum"),
@@ -223,10 +232,12 @@ async def round_start(
 ) -> None:
     """Start the first round of a run. Later rounds start automatically.
 
+    If sites label their own photos, each round comes on request: this starts the next one, with their newest labels.
+
     You can request the next round in advance to give it a different quorum, deadline or fraction. The command publishes
     round.started, which any NATS client with an operator login can do too.
     """
-    request = RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction)
+    request = RoundStarted(run=run, round=number or 1, quorum=quorum, deadline_s=deadline, fraction=fraction)
     async with reached("cli", writes=True) as bus:
         # This is true if --round, --quorum, --deadline or --fraction differs from its default.
         has_settings = request != RoundStarted(run=run, round=1)
@@ -245,7 +256,8 @@ async def round_start(
             earlier, number = await go_back(bus, run, round_choice(from_round))
             console.print(f"{run} went back to the model of round {earlier}, and continues with round {number}")
             return
-        created = await begin_round(bus, request)
+        number = number or await round_to_request(bus, run)
+        created = await begin_round(bus, request.model_copy(update={"round": number}))
         console.print(f"round {number} of {run} {'started' if created else 'was started before'}")
         if created:
             await _report_if_stalled(bus, run)

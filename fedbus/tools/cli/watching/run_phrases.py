@@ -30,6 +30,15 @@ def result_text(view: RunView) -> str:
     return result.in_words(view.criterion, noun_of(view))
 
 
+def steps_after_a_round(run: str) -> tuple[str, ...]:
+    """Return the lines on how a run goes on whose sites label their own photos."""
+    return (
+        "each owner can correct labels on the page that the site's log names; about ten help most",
+        f"then make the next model with: fedbus round start {run}",
+        f"each site gets every model; to get the newest one here: fedbus model export {run} -o model",
+    )
+
+
 def best_text(view: RunView, best: ScoredRound) -> str:
     """Return the value of the run's criterion for its best round, and on what it was measured."""
     where = measured_on(noun_of(view), is_independent=best.halves is not None)
