@@ -40,7 +40,7 @@ from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.analysis.tables import TableName, TableUnknownError, table_of
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
+from fedbus.tools.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name, round_to_request
 from fedbus.tools.run_control.run_lookup import CONNECT_S, events_so_far, find_run
 from fedbus.tools.run_control.site_start import adapted_to_sites
 from fedbus.tools.run_control.start_notices import start_notices
@@ -106,6 +106,7 @@ class Fedbus:
 
         Settings have the names that ``fedbus run start --config`` knows: ``start(users=10, rounds=3)``. All are
         optional. ``start(sites="all", like="schema.json")`` trains at invited sites, and ``code=`` names their code.
+        ``start(sites="all", classes=[…])`` needs only unlabelled photos at the sites.
         ``start(sites="all", plan="plan.toml")`` computes all analyses of a study.
         ``start(visitors=5, model=NAME, classes=[…])`` learns from the visitors of a page.
 
@@ -261,10 +262,13 @@ class Run:
         """Open the connection's diagnosis, or else one that listens during the block."""
         return diagnosing(self._bus) if self._diagnosis is None else contextlib.nullcontext(self._diagnosis)
 
-    async def wait(self) -> Literal["completed", "cancelled"]:
+    async def wait(self) -> Literal["completed", "cancelled", "waiting"]:
         """Wait until the run ends, and return its final status. Meanwhile, log each obstacle as a warning.
 
         If a labeller has labelled photos, this then writes their list into the folder ``labels``, for a review.
+
+        If sites label their own photos, the run stays open for further rounds. This then returns ``"waiting"`` once the
+        newest model is scored.
 
         Raises:
             RunFailedError: The run failed.
@@ -276,22 +280,32 @@ class Run:
             self._diagnosing() as diagnosis,
             background(report_changes(partial(self._obstacles_by, diagnosis), warnings.report)),
         ):
-            await self._until(lambda: self.view.finished is not None)
+            await self._until(lambda: self.view.finished is not None or self.view.is_idle)
         end = self.view.finished
-        assert end is not None
+        if end is None:
+            if reason := self.view.why_no_new_model:
+                log.warning("%s: %s", self.name, reason)
+            return "waiting"
         if self.view.started:
             await write_label_list(self._bus, self.view.started)
         if end.status == "failed":
             raise RunFailedError(f"run {self.name} failed: {end.reason}", hint="its report shows how far it came")
         return end.status
 
-    async def start_round(self, number: int = 1) -> None:
+    async def start_round(self, number: int | None = None) -> None:
         """Start the first round of a run that was started with ``go=False``. Later rounds start automatically.
+
+        If sites label their own photos, each round comes on request, and this starts the next one.
 
         Raises:
             RoundRefusedError: The run has ended, has no round with this number, or an earlier round is missing.
         """
+        if number is None:
+            number = await round_to_request(self._bus, self.name)
         await begin_round(self._bus, RoundStarted(run=self.name, round=number))
+        if self._has_follower and self.view.has.rounds_on_request:
+            # Otherwise, ``wait`` could return the idle state from before the request.
+            await self._until(lambda: number in self.view.rounds or self.view.finished is not None)
 
     async def cancel(self, reason: str = "") -> None:
         """Cancel the run. Its events and models are kept."""

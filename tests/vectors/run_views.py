@@ -549,6 +549,27 @@ def at_sites() -> Case:
     return case
 
 
+def on_request() -> Case:
+    """Make two models at sites with a teacher, each on request. The second scores worse, and the run is cancelled."""
+    case, sites = Case(RunView(RUN)), ("bern", "lyon")
+    teaching = {"sites": sites, "strategy": "class-sums", "labelling": LabellingSpec(provider="model", model="siglip")}
+    case.add(run_started(config(rounds=3, users=2).model_copy(update=teaching)))
+    for number, accuracy in enumerate((0.5, 0.9, 0.7)):
+        if number:
+            case.add(RoundStarted(run=RUN, round=number))
+            case.look()
+            case.add(planned(2, 2, round=number))
+            for site in sites:
+                case.add(update(site, site, round=number))
+            case.add(closed(case.view.sequence, round=number, accepted=2))
+            case.add(published(number))
+        scores: dict[str, Any] = {"base": Score(accuracy=0.5, loss=1), "updated": Score(accuracy=accuracy, loss=1)}
+        case.add(ModelEvaluated(run=RUN, round=number, model=ANY_REF.sha256, images=400, users=sites, **scores))
+        case.look()
+    case.add(RunFinished(run=RUN, status="cancelled", rounds=2))
+    return case
+
+
 def with_class_sums() -> Case:
     """Start a run whose clients send sums instead of training."""
     case = Case(RunView(RUN))
@@ -574,6 +595,7 @@ def view_cases() -> list[dict[str, Any]]:
         with_labeller(5).json("a labeller, and a single round"),
         with_labeller(5, 7, new_head=True).json("a labeller, and a new head"),
         at_sites().json("a run at sites"),
+        on_request().json("rounds on request"),
         converging_fit().json("a fit"),
         *paced_cases(),
         with_class_sums().json("a run with class sums"),

@@ -37,6 +37,8 @@ class RunContents(TaskTraits):
             them, and return to an earlier one.
         interim_models: the model of each round is a result. Otherwise only the last one is, and the run ends when it
             has converged.
+        rounds_on_request: after each model, the run waits until an operator requests the next round. The newest model
+            is always the result, because it has the newest labels.
         coefficients: the result is a table of statistical estimates, computed from sums over rows.
         study: the result is a paper with all analyses of a plan. There is no model to score or to export.
         training_steps: clients take gradient steps, so the training settings apply and updates can be clipped.
@@ -56,6 +58,7 @@ class RunContents(TaskTraits):
     pace: bool = True
     shared_model: bool = False
     interim_models: bool = True
+    rounds_on_request: bool = False
     coefficients: bool = False
     study: bool = False
     training_steps: bool = True
@@ -69,6 +72,11 @@ class RunContents(TaskTraits):
     def evaluations(self) -> bool:
         """Whether an evaluation follows each model. A study has none, nor do visitors without held-out examples."""
         return not self.study and (self.held_out or not self.places)
+
+    @property
+    def best_round(self) -> bool:
+        """Whether the rounds compete for the result. Otherwise it is the last model, or the shared one."""
+        return self.interim_models and not self.shared_model and not self.rounds_on_request
 
     @property
     def reported_accuracy(self) -> bool:
@@ -131,6 +139,7 @@ def contents_of(started: RunStarted) -> RunContents:
         pace=not population.keeps_coming,
         shared_model=population.shares_model,
         interim_models=not config.learning.converges,
+        rounds_on_request=config.teaches_sites,
         coefficients=config.fit is not None,
         study=config.is_study,
         training_steps=not config.sends_sums,

@@ -1,7 +1,8 @@
 """Decide which model is the result of a run, so that all views name the same round and the same figure.
 
 With visitors, it is the model that their pages get. Otherwise it is the newest evaluated model while the run is open,
-and the best trained one once it has ended. ``browser_client/src/runs/result.ts`` does the same for the dashboard.
+and the best trained one once it has ended. For this choice, a run with rounds on request never ends.
+``browser_client/src/runs/result.ts`` does the same for the dashboard.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ def result_round(scores: Collection[ScoredRound], newest: int, *, has_ended: boo
 
 def is_chosen(scores: Collection[ScoredRound], has: RunContents, *, has_ended: bool, has_stop_rule: bool) -> bool:
     """Return whether the selection half has decided which model is the result, or when the run ends."""
-    has_rivals = has.interim_models and not has.shared_model and any(scored.round > 1 for scored in scores)
+    has_rivals = has.best_round and any(scored.round > 1 for scored in scores)
     return has_stop_rule or (has_ended and has_rivals)
 
 

@@ -15,6 +15,7 @@ from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,
     ModelPublished,
+    RoundFailed,
     RoundPayload,
     RoundPlanned,
     RunFinished,
@@ -55,6 +56,11 @@ class RunPhase:
     """Whether any round has been requested."""
     _labelled: set[str] | None = field(default_factory=set, repr=False)
     """The users with labels; None from the first ``round.planned`` on, when labels no longer matter."""
+    ended_round: int = field(default=0, repr=False)
+    """If rounds come on request: the newest one that has a model, or was dropped."""
+    _last_round: int = field(default=0, repr=False)
+    _later_rounds: frozenset[int] = field(default=frozenset(), repr=False)
+    """If rounds come on request: those after ``ended_round`` that were requested."""
 
     def _follow(self, stored: Stored) -> None:
         """Apply an event of the run. Repeated events have no effect."""
@@ -62,6 +68,7 @@ class RunPhase:
             case RunStarted() if self.started_at is None:
                 self.started_at = stored.time
                 self.users = data.users
+                self._last_round = data.config.rounds
                 self.has = contents_of(data)
                 self.wording = wording_of(data)
             case RunFinished() if self.finished is None:
@@ -75,15 +82,35 @@ class RunPhase:
             case RoundPayload() if data.round:
                 # Events of round 0 are about the base model, and do not show that training has begun.
                 self._is_requested = True
+        if isinstance(data, RoundPayload) and self.has.rounds_on_request:
+            self._follow_requests(data)
+
+    def _follow_requests(self, data: RoundPayload) -> None:
+        is_dropped = isinstance(data, RoundFailed) and self.has.survives(data.code)
+        if is_dropped or isinstance(data, ModelPublished):
+            self.ended_round = max(self.ended_round, data.round)
+        rounds = (*self._later_rounds, data.round)
+        self._later_rounds = frozenset(number for number in rounds if number > self.ended_round)
+
+    @property
+    def is_between_rounds(self) -> bool:
+        """Whether a round has ended, and the run waits for the request of the next."""
+        has_next_round = self.finished is None and 0 < self.ended_round < self._last_round
+        return has_next_round and self.ended_round + 1 not in self._later_rounds
+
+    @property
+    def is_result_final(self) -> bool:
+        """Whether the run has ended, so that an earlier model can be its result. See ``result.py``."""
+        return self.finished is not None and not self.has.rounds_on_request
 
     @property
     def status(self) -> RunStatus:
-        """The status. It is ``waiting`` before ``run.started``, and from the last labels to ``round.started``."""
+        """The status. It is ``waiting`` before ``run.started``, and whenever only a ``round.started`` is missing."""
         if self.finished is not None:
             return self.finished.status
         if self.has.labels and self._labelled is not None and len(self._labelled) < self.users:
             return "labelling"
-        return "running" if self._is_requested else "waiting"
+        return "running" if self._is_requested and not self.is_between_rounds else "waiting"
 
 
 @dataclass(kw_only=True)
@@ -180,7 +207,7 @@ class RunSummary(RunPhase):
         """The model that all views of the run are about, or None while it has no score."""
         scores = (*self._scores.values(), *self._trained)
         shared = self.evaluated if self._choice else None
-        model = result_model(scores, has_ended=self.finished is not None, shared=shared)
+        model = result_model(scores, has_ended=self.is_result_final, shared=shared)
         if model is None or self.has.only_guesses(model.round):
             return None
         chosen = is_chosen(scores, self.has, has_ended=self.finished is not None, has_stop_rule=self.has_stop_rule)

@@ -54,6 +54,11 @@ export const BEFORE_START = {
    * number of rounds is only an upper limit.
    */
   interim_models: true,
+  /**
+   * After each model, the run waits until an operator requests the next round. The newest model is always the result,
+   * because it has the newest labels.
+   */
+  rounds_on_request: false,
   /** The result is a table of estimates, which come from sums over rows. */
   coefficients: false,
   /** The result is a paper with all analyses of a plan. There is no model to score or to export. */
@@ -89,6 +94,7 @@ export function contentsOf({
   if (config.visitors) Object.assign(has, WITH_VISITORS, { held_out: config.visitors.has_held_out });
   if (config.fit !== null) Object.assign(has, OF_FITS);
   if (config.protection) Object.assign(has, { user_figures: false, masks: true, helpers: config.protection.helpers });
+  has.rounds_on_request = config.sites.length > 0 && config.labelling.provider === 'model';
   has.labeller = has.labels && config.labelling.provider !== 'truth';
   // Class sums start from a new head, unless they continue another run.
   const hasNewHead = new_head || (config.strategy === 'class-sums' && forked_from === null);
@@ -118,7 +124,7 @@ export const estimatesFromAllRows = ({ config }: DataOf<'fedbus.run.started'>): 
 export const hasEvaluations = (has: RunContents): boolean => !has.study && (has.held_out || !has.places);
 
 /** Return true if the rounds compete for the run's result. Otherwise the last model or the shared one is the result. */
-export const hasBestRound = (has: RunContents): boolean => has.interim_models && !has.shared_model;
+export const hasBestRound = (has: RunContents): boolean => has.interim_models && !has.shared_model && !has.rounds_on_request;
 
 /** Return true if the dashboard's form can start another run with the same data and settings. */
 export const hasForm = (has: RunContents): boolean => has.labels && !has.coefficients;

@@ -171,8 +171,21 @@ export function foldEvent(view: RunView, event: KnownEvent, sequence: number, ti
   return true;
 }
 
-/** Return the status of a run that has not ended. `waiting` means that all users have labels, but there is no round. */
-function openStatus({ status, has, labelled, users, rounds }: RunView): RunView['status'] {
+/** Return the newest round that has a model or was dropped, or 0. */
+export const endedRound = ({ rounds }: RunView): number =>
+  Math.max(0, ...[...rounds.values()].flatMap(({ round, model, isDropped }) => (model || isDropped ? round : [])));
+
+/** Return true if a round has ended, and the run waits for the request of the next. */
+export function isBetweenRounds(view: RunView): boolean {
+  if (!view.has.rounds_on_request || view.finished_at !== null) return false;
+  const ended = endedRound(view);
+  return ended > 0 && ended < view.rounds_planned && !view.rounds.has(ended + 1);
+}
+
+/** Return the status of a run that has not ended. `waiting` means that it lacks only the request of a round. */
+function openStatus(view: RunView): RunView['status'] {
+  const { status, has, labelled, users, rounds } = view;
+  if (isBetweenRounds(view)) return 'waiting';
   if (status === 'running') return status;
   const isPlanned = [...rounds.values()].some(({ planned_at }) => planned_at !== null);
   if (has.labels && labelled.size < users && !isPlanned) return 'labelling';

@@ -126,8 +126,8 @@ async def round_to_request(bus: EventBus, run: str) -> int:
     """
     if not (await find_run(bus, run)).config.teaches_sites:
         return 1
-    newest = await newest_data(bus, ModelPublished, run=run)
-    return newest.round + 1 if newest else 1
+    ends = [await newest_data(bus, ModelPublished, run=run), await newest_data(bus, RoundFailed, run=run)]
+    return 1 + max((end.round for end in ends if end), default=0)
 
 
 async def begin_round(bus: EventBus, request: RoundStarted) -> bool:

@@ -48,8 +48,8 @@ class RunModels:
     """If a website's visitors train the run: the round whose model the website uses. It counts as the newest, although
     later models may exist that were withheld or undone. It is None for other runs."""
     has_ended: bool = False
-    are_steps: bool = False
-    """Whether the models are the steps of a fit, whose last one is the result even without a score."""
+    is_newest_result: bool = False
+    """Whether the last model is the result even without a score, as in a fit, or if rounds come on request."""
     sums: Mapping[int, Ref] = field(default_factory=dict)
     """With class sums: the server state behind each round's model, where that is still kept."""
 
@@ -66,7 +66,7 @@ class RunModels:
     @property
     def result_round(self) -> int:
         """The round of the run's result."""
-        if self.are_steps:
+        if self.is_newest_result:
             return self.newest
         kept = [scored for number, scored in self.scores.items() if number in self.models]
         return result_round(kept, self.newest, has_ended=self.has_ended, shared=self.shared)
@@ -138,7 +138,8 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     for number, version in choice.models.items():
         if version.sums and version.sums.sha256 not in gone:
             sums[number] = version.sums
-    return RunModels(started.run, kept, scores, expired, shared, has_ended, started.config.learning.converges, sums)
+    is_newest_result = started.config.learning.converges or started.config.teaches_sites
+    return RunModels(started.run, kept, scores, expired, shared, has_ended, is_newest_result, sums)
 
 
 def listed(models: Collection[int]) -> str:

@@ -137,8 +137,7 @@ def _is_untrained(config: RunConfig, manifest: ArtifactManifest, base_model: Ref
         # A page is meant to predict from the names of the classes until its visitors have taught them.
         return False
     if config.has_class_sums:
-        # A teacher is a usable model.
-        return not config.teaches_sites
+        return True
     has_random_weights = manifest.has_new_head or SUGGESTED_KEY in manifest.base
     return has_random_weights and base_model.sha256 == manifest.files[TRAINABLE].sha256
 

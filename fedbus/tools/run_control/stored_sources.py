@@ -169,8 +169,6 @@ async def _earlier_dataset(bus: EventBus, config: RunConfig, ref: Ref) -> RunDat
             f"the run's dataset {ref.name} is malformed: {describe_error(error)}",
             hint="replace [objects] by files under [sources]",
         ) from None
-    if config.teaches_sites and dataset.teacher is None:
-        raise DataMismatchError("the earlier run has no teacher", hint="start a new run with `sources.classes`")
     if dataset.teacher and not config.teaches_sites:
         raise DataMismatchError(
             "the earlier run's sites label their own photos", hint="keep its `sites`, its labeller and its strategy"

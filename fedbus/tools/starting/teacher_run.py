@@ -87,10 +87,11 @@ def prepare_with_teacher(request: RunRequest, workspace: Workspace) -> PreparedR
     _check_is_siglip(model)
 
     listener = workspace.listener
+    min_probability = LabellerSettings().min_probability_of(model)
     with listener.building() as stage:
         folder = build_pretrained(model, classes, report=listener.note, stage=stage, whole_photos=True)
         stage("reading the names of the classes")
-        labeller = open_classifier(model, classes.names, LabellerSettings().min_probability, classes.descriptions)
+        labeller = open_classifier(model, classes.names, min_probability, classes.descriptions)
     assert isinstance(labeller, ZeroShotClassifier)
     run = resolve_and_check(draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder)), origin=request.origin)
     manifest = load_manifest(folder)

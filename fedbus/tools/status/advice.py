@@ -162,6 +162,13 @@ def no_round(run: str) -> Obstacle:
     return Obstacle(kind="start", problem="no round was started", advice="start the first", command=command)
 
 
+def no_next_round(run: str, why_no_model: str) -> Obstacle:
+    """Describe a run whose rounds come on request, between two of them."""
+    problem = why_no_model or "its model is ready, and it waits for the next round"
+    advice = "try again" if why_no_model else "once the owners have corrected labels, make the next model"
+    return Obstacle(kind="start", problem=problem, advice=advice, command=f"fedbus round start {run}")
+
+
 def awaited_helper(name: str, problem: str) -> Obstacle:
     """Describe a helper that owes a message. The operator runs ``OWN_HELPER``, and others run the rest."""
     advice = "start it"

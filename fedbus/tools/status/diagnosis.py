@@ -147,6 +147,8 @@ class Diagnosis:
 
     async def _waits(self, view: RunView) -> list[Obstacle]:
         """Return whom the run waits for, apart from agents."""
+        if view.is_idle:
+            return [advice.no_next_round(view.run, view.why_no_new_model)]
         waits = self._lack_of_clients(view)
         if self.liveness.seconds_since(view.last_at) < self.grace_s:
             return waits

@@ -30,9 +30,9 @@ def collecting_round(view: RunView) -> RoundView | None:
 def awaited(view: RunView) -> tuple[str, ...]:
     """Return the roles that may publish the run's next event.
 
-    The result is empty if the run is unknown or finished, or if an operator must start its first round.
+    The result is empty if the run is unknown or finished, or if an operator must start a round.
     """
-    if view.started is None or view.finished is not None:
+    if view.started is None or view.finished is not None or view.is_idle:
         return ()
     labeller = ("labeller",) if view.unlabelled_users > 0 else ()
     if not view.rounds:
@@ -52,6 +52,8 @@ def awaited(view: RunView) -> tuple[str, ...]:
         case "closed":
             # The aggregator has to compute the model.
             return ("aggregator",)
+        case "published" if view.is_between_rounds:
+            return ("evaluator",)
         case "published" if view.has.evaluations:
             # The evaluator scores the new model, while the dispatcher continues or ends the run.
             return ("dispatcher", "evaluator")

@@ -272,7 +272,7 @@ class RunView(RunPhase):
         """The model that all views of the run are about, or None while it has no score."""
         scored = self.scored
         shared = self.visitors.shared_round if self.visitors else None
-        model = result_model(scored.values(), has_ended=self.finished is not None, shared=shared)
+        model = result_model(scored.values(), has_ended=self.is_result_final, shared=shared)
         if model is None or self.started is None or self.has.only_guesses(model.round):
             return None
         has_stop_rule = self.started.config.has_stop_rule
@@ -285,8 +285,24 @@ class RunView(RunPhase):
         return max((number for number, round_ in self.rounds.items() if round_.rules.published), default=0)
 
     @property
+    def is_idle(self) -> bool:
+        """Whether the run is between two rounds, and no longer waits for the scores of its newest model."""
+        if not self.is_between_rounds:
+            return False
+        round_ = self.rounds[self.ended_round]
+        return round_.phase != "published" or round_.rules.evaluation_failed is not None
+
+    @property
+    def why_no_new_model(self) -> str:
+        """Why the last round before the run became idle has made no model, or an empty text."""
+        failed = self.rounds[self.ended_round].rules.failed if self.is_idle else None
+        return f"round {failed.round} has made no model: {failed.reason}" if failed else ""
+
+    @property
     def result_round(self) -> int:
         """The round of the run's result, also if no model has a score."""
+        if self.has.rounds_on_request:
+            return self.newest_model_round
         shared = self.visitors.shared_round if self.visitors else None
         has_ended = self.finished is not None
         return result_round(self.scored.values(), self.newest_model_round, has_ended=has_ended, shared=shared)

@@ -361,8 +361,8 @@ class RunConfig(Frozen):
 
     @property
     def planned_rounds(self) -> int | None:
-        """The number of rounds that people can expect, or None if the run is endless or ends when it has converged."""
-        return None if self.is_endless or self.learning.converges else self.rounds
+        """The number of rounds that people can expect, or None if ``rounds`` is only a limit."""
+        return None if self.is_endless or self.learning.converges or self.teaches_sites else self.rounds
 
     @property
     def rounds_in_words(self) -> str:
@@ -375,6 +375,8 @@ class RunConfig(Frozen):
                 if self.row_epsilon
                 else "until it has converged"
             )
+        if self.teaches_sites:
+            return "rounds on request"
         return "no last round" if self.is_endless else number_of(self.rounds, "rounds", commas=False)
 
     @property

@@ -278,7 +278,7 @@ async def _demo(
             # Erase the live display at the end, so that the summary stands out.
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):
-                    finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
+                    await follow_to_the_end(bus, display, started_clients.none_joined, logs)
             folder.note_results()
             saved, models, about_labels = await write_results(
                 bus, display.view, sources, mix, out, is_pretrained=is_pretrained
@@ -288,7 +288,7 @@ async def _demo(
     console.print(*closing_lines(saved, out, models), sep="\n", soft_wrap=True)
     for line in about_labels:
         _print(f"  {line}")
-    return finished.status
+    return display.view.status
 
 
 async def _start_once(

@@ -147,6 +147,8 @@ def _why_result(summary: ListedRun, result: RunResult) -> str:
         return "which pages get"
     if summary.finished is None:
         return "the newest so far"
+    if summary.has.rounds_on_request:
+        return "the newest"
     if summary.best is None or result.round == 0:
         return ""
     return "chosen on the validation split" if summary.best.halves else "the best that was trained"
@@ -178,6 +180,8 @@ def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     else:
         rows["quorum"] = f"{quorum.fraction:.0%}, without a deadline"
     unused = {"users", "labels"}
+    if summary.has.rounds_on_request:
+        rows["models"] = f"{summary.models}, of at most {config.rounds} on request"
     if config.learning.has_own_training:
         # The sites train with their own code, which reports its own measures.
         unused |= {"class means", summary.has.metric.name, config.criterion.name}

@@ -139,8 +139,7 @@ async def _begin(
         await _print_origin(bus, run, successor)
     # A fit has no strategy.
     method = f"{config.fit_in_words} from sums" if config.fit else config.strategy
-    rounds = "rounds on request" if config.teaches_sites else config.rounds_in_words
-    console.print(f"{run}: {await _describe_users(bus, started)}, {rounds}, {method}")
+    console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
     if config.population.shares_model:
         origin = "http://localhost:8000" if await missing_defence(bus, started) else "https://shop.example"
         console.print(

@@ -96,7 +96,7 @@ def _has_started(view: RunView, liveness: Liveness) -> bool:
     if view.real_users:
         # A run at sites has started unless a site has a problem, or a helper has not joined.
         has_joined = not any(user.problem for user in view.real_users.values()) and not view.absent_helpers
-        return has_joined or view.finished is not None
+        return has_joined or view.finished is not None or view.is_between_rounds
     if view.has.places:
         # Visitors come when they like, so it is enough that the run offers its places.
         return view.finished is not None or any(round_.tasks for round_ in view.rounds.values())

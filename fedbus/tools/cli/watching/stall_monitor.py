@@ -54,7 +54,7 @@ class _OpenRuns:
             if await self._is_advancing(run):
                 continue
             for obstacle in await self._diagnosis.obstacles(view):
-                # Delays are listed already, and `run start` has said how to start the first round.
+                # Delays are listed already, and `run start` has said how to start a round.
                 if obstacle.kind not in ("labelling", "start"):
                     found.append(obstacle.model_copy(update={"problem": f"{run}: {obstacle.problem}"}))
         return found

@@ -49,6 +49,8 @@ def waiting_line(view: RunView) -> str:
         return "; ".join(lines.values())
     if round_ is None:
         return f"waiting for its first round; start it with: fedbus round start {view.run}"
+    if view.is_idle:
+        return f"waiting for the next round; start it with: fedbus round start {view.run}"
     if lines := awaited_users(view):
         return first_of(list(lines.values()), SHOWN_USERS, "; ")
     return _phase_line(view, round_, has_stop_rule=view.started.config.has_stop_rule)
@@ -60,8 +62,8 @@ def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str
     # A run with website visitors goes on after some kinds of failure.
     if failure and not view.has.survives(failure.code):
         return f"round {round_.number} failed; waiting for the run to end"
-    # A rule for early stopping needs the round's scores before the next round can begin.
-    needs_scores = round_.phase == "published" and has_stop_rule
+    # Early stopping needs the round's scores before the next round can begin. Between rounds, nothing else is to come.
+    needs_scores = round_.phase == "published" and (has_stop_rule or view.is_between_rounds)
     match round_.phase:
         case "asked":
             return f"waiting for the plan of round {round_.number}"

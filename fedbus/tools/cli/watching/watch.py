@@ -35,10 +35,12 @@ from fedbus.tools.cli.shared.redrawing import keep_drawing
 from fedbus.tools.cli.shared.shared_options import RunArgument
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
+from fedbus.tools.cli.watching.run_phrases import steps_after_a_round
 from fedbus.tools.cli.watching.stall_diagnosis import NO_CLIENT, obstacles_at_gateway
 from fedbus.tools.cli.watching.waiting_lines import progress_line, waiting_line
 from fedbus.tools.cli.watching.watch_view import RunPicture
 from fedbus.tools.run_control.run_lookup import find_run
+from fedbus.tools.status.advice import no_next_round
 from fedbus.tools.status.changes import ObstacleLog, report_changes
 from fedbus.tools.status.diagnosis import diagnosing
 from fedbus.tools.views.comparison import comparison_of, gains_in_words
@@ -72,17 +74,19 @@ async def watch(
 ) -> None:
     """Show a run from its first event and follow it live to its end. Exit with 0 if the run completed.
 
-    You can start watching at any time, also after the run has ended.
+    You can start watching at any time, also after the run has ended. If sites label their own photos, the run stays
+    open for further rounds. Watching then ends with 0 once the newest model is scored.
     """
     async with reached("watch") as bus:
         await find_run(bus, run)
         # This logs which events of the run the broker has lost. Do it before the first output.
         await bus.unreadable_subjects(events_of(run))
         if as_json:
-            status = await _watch_as_json(bus, run, since)
+            is_success = await _watch_as_json(bus, run, since)
         else:
             with run_display(run, since=since) as display:
-                status = (await follow_to_the_end(bus, display)).status
+                await follow_to_the_end(bus, display)
+            is_success = _is_success(display.view)
             details = None
             # After the end, print reasons to doubt the scores, and the results of rare classes.
             # This loads the results by class, and also stores them in the view. The broker may have lost them.
@@ -101,13 +105,30 @@ async def watch(
             if display.view.started:
                 for line in await listed_labels(bus, display.view.started):
                     console.print(line, soft_wrap=True)
-    raise typer.Exit(0 if status == "completed" else 1)
+            if display.view.why_no_new_model:
+                print_notice(str(no_next_round(run, display.view.why_no_new_model)))
+            elif display.view.is_idle:
+                ready = f"the model of round {display.view.newest_model_round} is ready, and {run} stays open"
+                console.print(ready, *steps_after_a_round(run), sep="\n", soft_wrap=True)
+    raise typer.Exit(0 if is_success else 1)
 
 
-async def _watch_as_json(bus: EventBus, run: str, since: int) -> str:
-    async with bus.follow(events_of(run), after=since) as items:
+def _is_success(view: RunView) -> bool:
+    return view.status == "completed" or (view.is_idle and not view.why_no_new_model)
+
+
+async def _watch_as_json(bus: EventBus, run: str, since: int) -> bool:
+    # Only all of its events tell whether a run is idle.
+    can_be_idle = (await find_run(bus, run)).config.teaches_sites
+    view = RunView(run)
+    is_current = False
+    async with bus.follow(events_of(run), after=0 if can_be_idle else since) as items:
         async for item in items:
-            if isinstance(item, Stored):
+            if isinstance(item, CaughtUp):
+                is_current = True
+            elif can_be_idle:
+                view.fold(item)
+            if isinstance(item, Stored) and item.sequence > since:
                 line = {
                     "sequence": item.sequence,
                     "time": item.time.isoformat(),
@@ -115,14 +136,16 @@ async def _watch_as_json(bus: EventBus, run: str, since: int) -> str:
                 }
                 typer.echo(json.dumps(line, separators=(",", ":")))
                 if isinstance(item.event.data, RunFinished):
-                    return item.event.data.status
+                    return item.event.data.status == "completed"
+            if is_current and (view.is_idle or view.finished):
+                return _is_success(view)
     raise AssertionError("a live subscription has no end")
 
 
 async def follow_to_the_end(
     bus: Bus | GatewayBus, display: RunDisplay, no_client: str = NO_CLIENT, logs: Path | None = None
-) -> RunFinished:
-    """Show a run's events, its live progress, and what it is waiting for, until it has finished.
+) -> None:
+    """Show a run's events, its live progress, and what it is waiting for, until it has finished or is idle.
 
     If it finished earlier, all its events are shown: the last evaluation can follow the end of a cancelled run.
 
@@ -132,7 +155,6 @@ async def follow_to_the_end(
     """
     run = display.view.run
     caught_up = asyncio.Event()
-    finished: RunFinished | None = None
 
     async def draw(diagnose: _Diagnose) -> None:
         # Start to draw once all stored events are read, so that past states do not flicker by.
@@ -150,10 +172,8 @@ async def follow_to_the_end(
                 caught_up.set()
             else:
                 display.add_event(item)
-                if isinstance(item.event.data, RunFinished):
-                    finished = item.event.data
-            if finished is not None and caught_up.is_set():
-                return finished
+            if caught_up.is_set() and (display.view.finished or display.view.is_idle):
+                return
     raise AssertionError("a live subscription has no end")
 
 
@@ -268,7 +288,7 @@ class RunDisplay:
 
     def picture(self, height: int) -> RunPicture:
         """Return the frame to draw now, with at most ``height`` lines."""
-        if self.view.finished is not None:
+        if self.view.finished is not None or self.view.is_idle:
             return RunPicture(self.view, datetime.now(UTC), height)
         return RunPicture(self.view, datetime.now(UTC), height, tuple(self._latest), self._obstacles)
 
@@ -291,6 +311,6 @@ def run_display(run: str, *, since: int = 0, stays: bool = True) -> Iterator[Run
             yield display
         finally:
             lines = console.height - 1
-            if stays and display.view.finished:
+            if stays and (display.view.finished or display.view.is_idle):
                 lines = max(lines, FINAL_LINES)
             live.update(display.picture(lines))
