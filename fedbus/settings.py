@@ -138,9 +138,9 @@ class RunSettings(TypedDict, total=False):
     """Interpreter that calls the code here, if not that of fedbus."""
     classes: Sequence[str] | PathLike[str] | None
     """Your own classes, for a new head of the pretrained model. A labeller finds them in the photos, or visitors choose
-    among them. For photos on the server, SigLIP 2 is then the default labeller and model. Give names with commas
-    between them, or a file with one on each line. To describe them to the labeller or to a text encoder, give a CSV
-    file with the header name,description."""
+    among them. For photos on the server or at sites, SigLIP 2 is then the default labeller and model. Give names with
+    commas between them, or a file with one on each line. To describe them to the labeller or to a text encoder, give a
+    CSV file with the header name,description."""
 
 
 class StartSettings(RunSettings, total=False):
@@ -450,9 +450,9 @@ class SourcesSettings(TypedDict, total=False):
     """Interpreter that calls the code here, if not that of fedbus."""
     classes: Sequence[str] | PathLike[str]
     """Your own classes, for a new head of the pretrained model. A labeller finds them in the photos, or visitors choose
-    among them. For photos on the server, SigLIP 2 is then the default labeller and model. Give names with commas
-    between them, or a file with one on each line. To describe them to the labeller or to a text encoder, give a CSV
-    file with the header name,description. Default: those of the model."""
+    among them. For photos on the server or at sites, SigLIP 2 is then the default labeller and model. Give names with
+    commas between them, or a file with one on each line. To describe them to the labeller or to a text encoder, give a
+    CSV file with the header name,description. Default: those of the model."""
     trusted: str | PathLike[str] | None
     """With visitors and class sums: a few labelled texts or photos of each class. The model starts from them, and
     leaves out labels that they contradict."""

@@ -13,6 +13,7 @@ from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.learning.label_weights import weighs_labels
 from fedbus.agents.core.rounds.protected_settings import with_one_participation
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.fits import MAX_SUMS
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, Conflict, RunConfig, TrainingSpec
@@ -91,6 +92,7 @@ def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
         ("this `attack`", config.attack and config.attack.changes_updates, "it forges changes of weights"),
         ("further `rounds`", has_fixed_examples and config.rounds > _rounds_for_all(config), once),
         ("`stop_after` or `stop_at`", config.teaches_sites and config.has_stop_rule, "its rounds come on request"),
+        ("`best_by`", config.teaches_sites and config.best_by != DEFAULT_CRITERION, "its newest model is the result"),
     ):
         if is_set:
             yield f"`strategy={config.strategy}` cannot have {key}: {why}", "leave it out"

@@ -558,7 +558,7 @@ def on_request() -> Case:
         if number:
             case.add(RoundStarted(run=RUN, round=number))
             case.look()
-            case.add(planned(2, 2, round=number))
+            case.add(planned(2, 2, round=number).model_copy(update={"sums": 6}))
             for site in sites:
                 case.add(update(site, site, round=number))
             case.add(closed(case.view.sequence, round=number, accepted=2))

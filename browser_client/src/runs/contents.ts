@@ -124,7 +124,8 @@ export const estimatesFromAllRows = ({ config }: DataOf<'fedbus.run.started'>): 
 export const hasEvaluations = (has: RunContents): boolean => !has.study && (has.held_out || !has.places);
 
 /** Return true if the rounds compete for the run's result. Otherwise the last model or the shared one is the result. */
-export const hasBestRound = (has: RunContents): boolean => has.interim_models && !has.shared_model && !has.rounds_on_request;
+export const hasBestRound = (has: RunContents): boolean =>
+  has.interim_models && !has.shared_model && !has.rounds_on_request;
 
 /** Return true if the dashboard's form can start another run with the same data and settings. */
 export const hasForm = (has: RunContents): boolean => has.labels && !has.coefficients;

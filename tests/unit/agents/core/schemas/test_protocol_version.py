@@ -19,7 +19,7 @@ from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.studies.model import StudyProgress
 from fedbus.statistics.studies.results import StudyResult
 
-DECIDED = (5, "0afd2fbef952")
+DECIDED = (5, "62b2dba2dfcb")
 """The version, and the digest of its messages."""
 MESSAGES = (
     *(ClientMessage, ServerMessage, WholeUpdate, events.SiteEvaluation, SiteRuns, SiteStatus, HelpedRuns),
