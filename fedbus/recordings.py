@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import register_strategy
 from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.bus.recording import files
@@ -55,6 +56,9 @@ class Recording:
         content = self._recorded.objects.get(view.fit_result_ref.sha256) if view.fit_result_ref else None
         if content:
             note_result(view, content)
+        if view.started and view.has.side_by_side:
+            dataset = self._recorded.objects.get(view.started.dataset.sha256)
+            view.class_names = RunDataset.model_validate_json(dataset).classes if dataset else ()
         self._note_details(view, view.incomplete_evaluations)
         return view
 

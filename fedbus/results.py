@@ -6,11 +6,13 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from html import escape
 from typing import Any
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.best import name_of
+from fedbus.agents.core.views.side_by_side import pooled_text
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.envelope import Stored
@@ -20,8 +22,9 @@ from fedbus.tools.analysis.fit_tables import effects_table, result_in_words
 from fedbus.tools.analysis.paper.document import Paper, paper_of
 from fedbus.tools.analysis.paper.entries import tally
 from fedbus.tools.analysis.report.agreement_text import true_accuracies_in_a_line
-from fedbus.tools.analysis.report.real_text import pooled_table, real_users_table
+from fedbus.tools.analysis.report.real_text import absences, pooled_table, real_users_table
 from fedbus.tools.analysis.report.rounds_text import model_headings, model_rows
+from fedbus.tools.analysis.report.side_by_side_text import side_by_side_table
 from fedbus.tools.analysis.report.text import choice_line, result_line
 from fedbus.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.tools.analysis.text_tables import NONE, TextTable, as_html
@@ -63,6 +66,8 @@ class Report(report.RunReport):
     def _result_figure(self) -> str:
         if self.study:
             return tally(self.study)
+        if self.side_by_side:
+            return "; ".join(map(pooled_text, self.side_by_side.pooled)) or "no pooled scores"
         if self.result is None:
             return f"{self.metric.name} {NONE}"
         figure = self.result.further_figure(Criterion.parse(self.best_by)) or self.result.figure
@@ -96,6 +101,9 @@ class Report(report.RunReport):
         about_visitors = [f"{label}: {line}" for label, line in visitor_lines(self.visitors).items()]
         if about_visitors:
             return as_html(pooled_table(self)._replace(caption="; ".join([caption, *about_visitors])))
+        if self.side_by_side:
+            notes = "".join(f"<p>{escape(line)}</p>" for line in absences(self))
+            return f"<p>{escape(caption)}</p>{as_html(side_by_side_table(self.side_by_side))}{notes}"
         if self.real_users:
             # These users are the sites, which also get a row each in a second table.
             return as_html(pooled_table(self)._replace(caption=caption)) + as_html(real_users_table(self))

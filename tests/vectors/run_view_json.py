@@ -128,7 +128,7 @@ def round_json(view: RoundView, *, tasks: bool = True) -> Json:
         "missing": closed.missing if closed else None,
         "model": published.model.sha256 if published else None,
         "strategy": published.strategy if published else None,
-        "score": _score(view.evaluation.updated if view.evaluation else None),
+        "score": _score(view.evaluation.updated if view.evaluation and not view.has.side_by_side else None),
         "tasks": tasks_json(view) if tasks else [],
         **(_answers(view) if view.has.helpers else {}),
     }

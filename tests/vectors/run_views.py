@@ -7,6 +7,7 @@ from typing import Any
 
 from fedbus.agents.core.rounds.helper_rules import statement_for
 from fedbus.agents.core.rounds.submissions import attempt_of
+from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.events import (
     ForkedFrom,
     HelperJoined,
@@ -24,6 +25,7 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec, RoundPrivacy, 
 from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS
 from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score, UnseenCounts, blank_metrics
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, LabellingSpec
+from fedbus.agents.core.schemas.side_by_side import SideBySide, pooled_side_by_side
 from fedbus.bus.recording.files import load_recording
 from fedbus.tools.views.run import RunView
 from tests.conftest import SMALL_RUN
@@ -549,24 +551,40 @@ def at_sites() -> Case:
     return case
 
 
-def on_request() -> Case:
-    """Make two models at sites with a teacher, each on request. The second scores worse, and the run is cancelled."""
-    case, sites = Case(RunView(RUN)), ("bern", "lyon")
-    teaching = {"sites": sites, "strategy": "class-sums", "labelling": LabellingSpec(provider="model", model="siglip")}
-    case.add(run_started(config(rounds=3, users=2).model_copy(update=teaching)))
-    for number, accuracy in enumerate((0.5, 0.9, 0.7)):
+def side_by_side() -> Case:
+    """Make two models on request, and cancel. Two sites measure accuracy, one agreement, and one has too few photos."""
+    case, sites = Case(RunView(RUN)), ("bern", "lyon", "oslo", "porto")
+    plain = config(rounds=100, users=4)
+    labelling = LabellingSpec(provider="model", model="siglip")
+    case.add(run_started(plain.model_copy(update={"sites": sites, "strategy": "class-sums", "labelling": labelling})))
+    case.add(UserJoined(run=RUN, user="porto", problem="few_photos"))
+    for number, shared in enumerate((20, 38, 36)):
+        for site in sites[:3]:
+            case.add(UserJoined(run=RUN, user=site, examples=100 + 10 * number, held_out=40))
         if number:
             case.add(RoundStarted(run=RUN, round=number))
             case.look()
-            case.add(planned(2, 2, round=number).model_copy(update={"sums": 6}))
-            for site in sites:
+            case.add(planned(3, 3, round=number).model_copy(update={"sums": 6}))
+            for site in sites[:3]:
+                case.add(assigned(site, round=number).model_copy(update={"shard": None, "labels": ()}))
                 case.add(update(site, site, round=number))
-            case.add(closed(case.view.sequence, round=number, accepted=2))
-            case.add(published(number))
-        scores: dict[str, Any] = {"base": Score(accuracy=0.5, loss=1), "updated": Score(accuracy=accuracy, loss=1)}
-        case.add(ModelEvaluated(run=RUN, round=number, model=ANY_REF.sha256, images=400, users=sites, **scores))
+            case.add(closed(case.view.sequence, round=number, accepted=3))
+            head = HeadCounts(answers=300, trusted=0, doubted=0, first_removable=1, unconfirmed=(2,))
+            case.add(published(number).model_copy(update={"head": head}))
+        counts = {
+            "bern": SideBySide(measure="accuracy", photos=40, teacher=20, own=33, shared=shared),
+            "lyon": SideBySide(measure="accuracy", photos=40, teacher=24, own=35, shared=shared - 2),
+            "oslo": SideBySide(measure="agreement", photos=100, teacher=80, own=99, shared=90),
+        }
+        model: dict[str, Any] = {"run": RUN, "round": number, "model": ANY_REF.sha256}
+        for site, of_site in counts.items():
+            case.add(UserEvaluated(**model, user=site, side_by_side=of_site))
+        case.add(UserEvaluated(**model, user="porto", problem="few_photos"))
+        empty: dict[str, Any] = {"images": 180, "base": Score(), "updated": Score(), "users": sites[:3]}
+        case.add(ModelEvaluated(**model, **empty, side_by_side=pooled_side_by_side(counts)))
         case.look()
     case.add(RunFinished(run=RUN, status="cancelled", rounds=2))
+    case.look()
     return case
 
 
@@ -595,7 +613,7 @@ def view_cases() -> list[dict[str, Any]]:
         with_labeller(5).json("a labeller, and a single round"),
         with_labeller(5, 7, new_head=True).json("a labeller, and a new head"),
         at_sites().json("a run at sites"),
-        on_request().json("rounds on request"),
+        side_by_side().json("sites with a teacher"),
         converging_fit().json("a fit"),
         *paced_cases(),
         with_class_sums().json("a run with class sums"),

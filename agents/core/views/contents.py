@@ -41,6 +41,8 @@ class RunContents(TaskTraits):
             is always the result, because it has the newest labels.
         coefficients: the result is a table of statistical estimates, computed from sums over rows.
         study: the result is a paper with all analyses of a plan. There is no model to score or to export.
+        side_by_side: sites score each model beside a teacher and their own models, on labels that change. So an
+            evaluation has no single score, and rounds cannot be compared.
         training_steps: clients take gradient steps, so the training settings apply and updates can be clipped.
     """
 
@@ -61,6 +63,7 @@ class RunContents(TaskTraits):
     rounds_on_request: bool = False
     coefficients: bool = False
     study: bool = False
+    side_by_side: bool = False
     training_steps: bool = True
 
     @property
@@ -142,6 +145,7 @@ def contents_of(started: RunStarted) -> RunContents:
         rounds_on_request=config.teaches_sites,
         coefficients=config.fit is not None,
         study=config.is_study,
+        side_by_side=config.teaches_sites,
         training_steps=not config.sends_sums,
     )
 

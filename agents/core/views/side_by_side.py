@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedbus.agents.core.schemas.measures import ACCURACY
-from fedbus.agents.core.schemas.side_by_side import SideBySide
+from fedbus.agents.core.schemas.side_by_side import PooledSideBySide, SideBySide
 from fedbus.agents.core.views.chance import shown_change, verdict_on
 from fedbus.data.wording import listed, number_of
 
@@ -17,6 +17,7 @@ AGREEMENT_CAVEAT = (
     "the own model, which has learnt them, and without labels the teacher."
 )
 HOW_TO_GET_ACCURACY = "For accuracy, label the test photos on the site's review page, or add photos in test/CLASS/."
+UNCONFIRMED = "Nobody has confirmed these classes with a label, so they rest on the teacher alone"
 MOST_NAMED_CLASSES = 10
 
 
@@ -25,25 +26,26 @@ def share_text(hits: int, counts: SideBySide) -> str:
     return ACCURACY.text(hits / counts.photos)
 
 
-def basis_text(counts: SideBySide) -> str:
-    """Return a text such as "accuracy on 40 test photos"."""
-    noun = "test photos" if counts.measure == "accuracy" else "training photos"
-    return f"{counts.measure} on {number_of(counts.photos, noun)}"
-
-
-def figures_text(counts: SideBySide) -> str:
+def figures_text(counts: SideBySide, where: str = "") -> str:
     """Return a text such as "accuracy on 40 test photos: teacher 75.0%, own model 80.0%, shared model 95.0%"."""
+    noun = "test photos" if counts.measure == "accuracy" else "training photos"
     models = {"teacher": counts.teacher, "own model": counts.own, "shared model": counts.shared}
-    return f"{basis_text(counts)}: {', '.join(f'{name} {share_text(hits, counts)}' for name, hits in models.items())}"
+    figures = ", ".join(f"{name} {share_text(hits, counts)}" for name, hits in models.items())
+    return f"{counts.measure} on {number_of(counts.photos, noun)}{where}: {figures}"
 
 
-def gain_text(counts: SideBySide) -> str:
-    """Return a sentence on what the shared model has gained, or "" for agreement, which cannot show that."""
+def pooled_text(pool: PooledSideBySide) -> str:
+    """Return ``figures_text`` with the number of sites."""
+    return figures_text(pool, f" at {number_of(len(pool.users), 'sites')}")
+
+
+def remarks_on(counts: SideBySide) -> tuple[str, ...]:
+    """Return a sentence on what the shared model has gained, or why agreement cannot show that."""
     if counts.measure == "agreement":
-        return ""
+        return AGREEMENT_CAVEAT, HOW_TO_GET_ACCURACY
     over_teacher = _lead(counts, counts.teacher, "the teacher")
     over_own = _lead(counts, counts.own, "the own model")
-    return f"The shared model is {over_teacher}, and {over_own}."
+    return (f"In accuracy, the shared model is {over_teacher}, and {over_own}.",)
 
 
 def _lead(counts: SideBySide, hits: int, rival: str) -> str:
@@ -58,7 +60,4 @@ def _lead(counts: SideBySide, hits: int, rival: str) -> str:
 
 def unconfirmed_text(names: Sequence[str]) -> str:
     """Return a sentence on the classes that no owner has given to a photo, or "" if there are none."""
-    if not names:
-        return ""
-    named = listed(names, MOST_NAMED_CLASSES)
-    return f"Classes that nobody has confirmed with a label, so that they rest on the teacher alone: {named}."
+    return f"{UNCONFIRMED}: {listed(names, MOST_NAMED_CLASSES)}." if names else ""

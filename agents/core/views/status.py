@@ -161,7 +161,7 @@ class RunSummary(RunPhase):
                 # Models are published in order, so the condition only skips repeated events.
                 self.models += 1
                 self._published = data.round
-            case ModelEvaluated():
+            case ModelEvaluated() if not data.side_by_side:
                 # Any evaluation can change the best round, but only the newest one changes the shown scores.
                 self._contenders = contenders_with(data, self._contenders)
                 self._keep_scores(data)

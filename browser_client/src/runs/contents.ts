@@ -63,6 +63,11 @@ export const BEFORE_START = {
   coefficients: false,
   /** The result is a paper with all analyses of a plan. There is no model to score or to export. */
   study: false,
+  /**
+   * Sites score each model beside a teacher and their own models, on labels that change. So an evaluation has no single
+   * score, and rounds cannot be compared.
+   */
+  side_by_side: false,
   /** Clients take gradient steps, so there are a learning rate, norms of updates, and clipping. */
   training_steps: true,
 };
@@ -95,6 +100,7 @@ export function contentsOf({
   if (config.fit !== null) Object.assign(has, OF_FITS);
   if (config.protection) Object.assign(has, { user_figures: false, masks: true, helpers: config.protection.helpers });
   has.rounds_on_request = config.sites.length > 0 && config.labelling.provider === 'model';
+  has.side_by_side = has.rounds_on_request;
   has.labeller = has.labels && config.labelling.provider !== 'truth';
   // Class sums start from a new head, unless they continue another run.
   const hasNewHead = new_head || (config.strategy === 'class-sums' && forked_from === null);

@@ -179,7 +179,7 @@ export function newRoundView(
 
 export function phaseOf(view: RoundView): Phase {
   if (view.failed) return 'failed';
-  if (view.score !== null) return 'evaluated';
+  if (view.evaluated_at !== null) return 'evaluated';
   if (view.model !== null) return 'published';
   if (view.ended_at !== null) return 'closed';
   return view.planned_at !== null ? 'open' : 'asked';
@@ -289,10 +289,11 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       rejectOutliers(view, event.data, time);
       break;
     case 'fedbus.model.evaluated':
-      if (view.score !== null) break;
+      if (view.evaluation !== null) break;
+      Object.assign(view, { evaluation: event.data, evaluated_at: time });
+      if (event.data.side_by_side.length > 0) break;
       // An evaluation scores two models: the run's first one, and as `updated` this round's.
-      Object.assign(view, { score: event.data.updated, halves: event.data.updated_halves, evaluated_at: time });
-      view.evaluation = event.data;
+      Object.assign(view, { score: event.data.updated, halves: event.data.updated_halves });
       break;
   }
 }

@@ -214,7 +214,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
     case 'fedbus.user.joined': {
       // Only sites announce themselves, and only they evaluate models (`user.evaluated`).
       const user = view.real_users.get(event.data.user);
-      if (user !== undefined) joinUser(user, event.data);
+      if (user !== undefined) joinUser(user, event.data, view.has.side_by_side);
       break;
     }
     case 'fedbus.run.deleted':
@@ -233,7 +233,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       // names the loss as the criterion that decides instead.
       if (event.data.users.length > 0 || event.data.by_code) setCriterion(view, event.data.best_by);
       // Every evaluation repeats the score of the base model. That of round 0 is about this model alone.
-      if (view.base === null) {
+      if (view.base === null && !view.has.side_by_side) {
         view.base = event.data.base;
         view.base_halves = event.data.base_halves;
       }

@@ -23,8 +23,11 @@ export function newRealUser(user: string): RealUser {
   return { user, joined: null, announced: null, doubts: new Set(), evaluations: new Map() };
 }
 
-/** Record a site's `user.joined`. Mirrors fedbus/tools/views/real_user.py. */
-export function joinUser(user: RealUser, data: UserJoined): void {
+/**
+ * Record a site's `user.joined`. With `mayGrow`, the run expects its number of examples to change.
+ * Mirrors fedbus/tools/views/real_user.py.
+ */
+export function joinUser(user: RealUser, data: UserJoined, mayGrow = false): void {
   user.joined = data;
   // A site that reports a problem does not take part, so its data affect no result.
   if (data.problem !== null) return;
@@ -32,7 +35,7 @@ export function joinUser(user: RealUser, data: UserJoined): void {
   // A site misses changes in a folder that its own code reads, but its number of examples shows most of them. In a fit
   // it misses none, and that number also changes with its minimum, as when it approves its small cells.
   const hasOtherCount = user.announced !== null && data.examples !== null && user.announced !== data.examples;
-  if (hasOtherCount && data.fit === null) user.doubts.add('changed_data');
+  if (hasOtherCount && data.fit === null && !mayGrow) user.doubts.add('changed_data');
   user.announced = data.examples;
 }
 

@@ -8,6 +8,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import ScoredRound, measured_on
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
+from fedbus.agents.core.views.side_by_side import AGREEMENT_CAVEAT, pooled_text, remarks_on, unconfirmed_text
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec
@@ -67,9 +68,24 @@ def introduction(model: RunModel) -> str:
             text += " It has no score on test examples."
     own_agents = markdown_text(" ".join(model.own_agents))
     score = f"{score_in_words(model)} {describe_unlearned(model)}".strip()
-    for paragraph in (markdown_text(score), own_agents, model.privacy):
+    side_by_side = map(markdown_text, _side_by_side_paragraphs(model))
+    for paragraph in (*side_by_side, markdown_text(score), own_agents, model.privacy):
         text = f"{text}\n\n{paragraph}".rstrip()
     return text
+
+
+def _side_by_side_paragraphs(model: RunModel) -> list[str]:
+    """Return the paragraphs on a model of sites whose photos a teacher labels. Other models get none."""
+    paragraphs = []
+    if model.own_scores:
+        figures, *remarks = model.own_scores
+        paragraphs.append(" ".join([f"At this site, {figures}.", *remarks]))
+    for pool in model.side_by_side:
+        is_explained = pool.measure == "agreement" and AGREEMENT_CAVEAT in model.own_scores
+        paragraphs.append(" ".join([f"Pooled {pooled_text(pool)}.", *(() if is_explained else remarks_on(pool))]))
+    if (unconfirmed := unconfirmed_text(model.unconfirmed)) not in model.own_scores:
+        paragraphs.append(unconfirmed)
+    return paragraphs
 
 
 def describe_unlearned(model: RunModel) -> str:

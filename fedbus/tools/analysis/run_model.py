@@ -22,6 +22,7 @@ from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, Mo
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.side_by_side import PooledSideBySide
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.contents import contents_of, scores_complete_rows
 from fedbus.agents.core.views.result import is_chosen, result_of
@@ -33,7 +34,7 @@ from fedbus.artifacts.manifest import ArtifactFile, ArtifactManifest, load_manif
 from fedbus.artifacts.model_input import as_trained
 from fedbus.artifacts.weights import Weights, has_small_backbone, read_weights, whole_model_roles
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import EventBus, find_data
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.problems import describe_error
@@ -95,6 +96,9 @@ class RunModel:
         scores_complete_rows: whether its score leaves out the test rows with a missing value.
         unlearned: the indices of the classes of which it has seen no example.
         why_untrained: why it has learned nothing, or an empty text. Such a model cannot be exported.
+        side_by_side: if a teacher labels the sites' photos, their pooled scores in place of ``score``.
+        unconfirmed: in such a run, the classes that nobody has given to a photo.
+        own_scores: in such a run, the lines on what the exporting site has measured itself.
     """
 
     run: str
@@ -125,6 +129,9 @@ class RunModel:
     scores_complete_rows: bool = False
     unlearned: tuple[int, ...] = ()
     why_untrained: str = ""
+    side_by_side: tuple[PooledSideBySide, ...] = ()
+    unconfirmed: tuple[str, ...] = ()
+    own_scores: tuple[str, ...] = ()
 
     @property
     def outputs(self) -> tuple[int, ...]:
@@ -199,6 +206,9 @@ async def fetched_model(
     if has.coefficients and number == candidates.newest:
         fitted = await read_result(bus.objects, await events_so_far(bus, started.run, ModelPublished))
     unlearned, why_untrained = await _what_is_unlearned(bus, started.run, number, dataset.classes)
+    evaluation = await find_data(bus, ModelEvaluated, run=started.run, round=number)
+    published = await find_data(bus, ModelPublished, run=started.run, round=number)
+    head = published.head if published else None
     with temporary_folder("export") as folder:
         local_files = _files_in(artifacts)
         files = {role: await _fetch(bus, manifest.files[role], local_files, folder / role) for role in roles}
@@ -235,6 +245,8 @@ async def fetched_model(
             scores_complete_rows=scores_complete_rows(started),
             unlearned=unlearned,
             why_untrained=why_untrained,
+            side_by_side=evaluation.side_by_side if evaluation else (),
+            unconfirmed=tuple(dataset.classes[index] for index in head.unconfirmed) if head else (),
         )
 
 

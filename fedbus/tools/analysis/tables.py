@@ -14,6 +14,7 @@ from typing import Any, Literal, NamedTuple, get_args, get_type_hints
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure, ModelFigures
+from fedbus.agents.core.schemas.side_by_side import PHOTO_MEASURES, SideBySide
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.analysis.fit_tables import coefficients_table
 from fedbus.tools.analysis.paper.data_tables import StudyTableName, study_table
@@ -23,6 +24,7 @@ from fedbus.tools.analysis.result_table import ResultTable
 from fedbus.tools.views.doubts import result_warnings
 from fedbus.tools.views.round import TaskView
 from fedbus.tools.views.run import RunView
+from fedbus.tools.views.side_by_side import site_counts
 from fedbus.tools.views.user_results import NoUserResultsError
 from fedbus.tools.views.user_statistics import UserResults
 
@@ -81,6 +83,14 @@ _ROUND_COLUMNS: dict[str, type] = {
 
 ``own_accuracy_before`` is the accuracy of the model that the round starts from, on the users' own labelled examples.
 """
+
+
+_THREE_MODELS = ("teacher", "own", "shared")
+_SHARE_COLUMNS: dict[str, type] = {"photos": int, **dict.fromkeys(_THREE_MODELS, float)}
+_SIDE_BY_SIDE_COLUMNS = {
+    f"{measure}_{name}": kind for measure in PHOTO_MEASURES for name, kind in _SHARE_COLUMNS.items()
+}
+"""These replace all other scores in ``rounds`` if a teacher labels the sites' photos."""
 
 
 class TableUnknownError(FedbusError):
@@ -159,6 +169,8 @@ def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
     measures = _reported_measures(view)
     columns = _columns_of(view, _ROUND_COLUMNS)
     columns |= {measure.key: float for measure in measures}
+    if view.has.side_by_side:
+        columns |= _SIDE_BY_SIDE_COLUMNS
     if view.has.named_users:
         columns["scored_by"] = str
     select = itemgetter(*columns)
@@ -187,9 +199,21 @@ def _round_values(view: RunView, row: RoundReport, measures: Iterable[Measure]) 
     if not view.has.reported_accuracy:
         values["noisy_accuracy"] = None
     values |= {measure.key: measure.of(row) for measure in measures}
+    values |= dict.fromkeys(_SIDE_BY_SIDE_COLUMNS)
+    for pool in row.side_by_side:
+        values |= side_by_side_values(pool)
     values["scored_by"] = " ".join(row.scored_by)
     values["own_accuracy_before"] = view.rounds[row.round].base_agreement if row.round else None
     return values
+
+
+def side_by_side_values(counts: SideBySide) -> dict[str, float]:
+    """Return the three models' scores and the number of photos, under names such as ``agreement_own``."""
+    return {f"{counts.measure}_{name}": value for name, value in _shares(counts).items()}
+
+
+def _shares(counts: SideBySide) -> dict[str, float]:
+    return {"photos": counts.photos} | {model: getattr(counts, model) / counts.photos for model in _THREE_MODELS}
 
 
 def classes_table(view: RunView, rounds: Iterable[int]) -> ResultTable:
@@ -273,6 +297,14 @@ def _site_results(view: RunView) -> ResultTable:
     return ResultTable(columns, rows)
 
 
+def _side_by_side_results(view: RunView) -> ResultTable:
+    """Return the table ``user_results`` with a row for each site that has scored the newest model."""
+    columns: dict[str, type] = {"user": str, "round": int, "measure": str, **_SHARE_COLUMNS}
+    number = view.newest_model_round
+    sites = site_counts(view, number).items()
+    return ResultTable(columns, [(site, number, counts.measure, *_shares(counts).values()) for site, counts in sites])
+
+
 def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None = None) -> ResultTable:
     """Return the table with one of the names in ``TableName``.
 
@@ -305,6 +337,8 @@ def _named_table(view: RunView, name: str, results: Callable[[], UserResults] | 
                 message = "only a linear or additive model that has converged has coefficients"
                 raise TableUnknownError(message, hint="wait for the end of such a run")
             return coefficients_table(view.fit_result)
+        case "user_results" if view.has.side_by_side:
+            return _side_by_side_results(view)
         case "user_results" if view.has.named_users:
             # The users are sites, whose own scores are in the events.
             return _site_results(view)
@@ -331,6 +365,8 @@ def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:
     # The flag ``labels`` may have removed this column. It stays if clients report the accuracy on their own labels.
     if view.has.reported_accuracy and view.has.masks and view.has.classes:
         lacking.discard("noisy_accuracy")
+    if view.has.side_by_side:
+        lacking.update(ModelFigures.model_fields)
     if not view.criterion.class_name:
         lacking.add("of_class")
     return {name: kind for name, kind in columns.items() if name not in lacking}

@@ -90,11 +90,17 @@ def settled(view: RunView) -> list[RoundReport]:
     last_phase = "evaluated" if view.has.evaluations else "published"
     final = []
     for row in round_rows(view):
-        may_change = row.round > 0 and view.finished is None
+        may_change = row.round > 0 and view.finished is None and not _is_unscored(view, row.round)
         if may_change and view.rounds[row.round].phase not in (last_phase, "failed"):
             break
         final.append(row)
     return final
+
+
+def _is_unscored(view: RunView, number: int) -> bool:
+    """Return whether all sites have answered that they send no scores of a round. No evaluation follows then."""
+    answers = [user.evaluations.get(number) for user in view.real_users.values()]
+    return bool(answers) and all(answer and answer.problem for answer in answers)
 
 
 async def export_run(bus: EventBus, run: str, exporter: Exporter, *, live: bool = True) -> RunView:

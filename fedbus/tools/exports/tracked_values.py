@@ -11,7 +11,7 @@ from datetime import datetime
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.tools.analysis.report.class_text import MAX_CLASSES
 from fedbus.tools.analysis.report.content import RoundReport
-from fedbus.tools.analysis.tables import classes_table, rounds_table
+from fedbus.tools.analysis.tables import classes_table, rounds_table, side_by_side_values
 from fedbus.tools.views.run import RunView
 
 LONGEST_CLASS_NAME = 100
@@ -54,6 +54,9 @@ def _site_metrics(number: int, view: RunView) -> dict[str, float]:
         evaluation = user.evaluations.get(number)
         if evaluation is None:
             continue
+        if evaluation.side_by_side:
+            values = side_by_side_values(evaluation.side_by_side)
+            metrics |= {f"{name}_by_user/{user.user}": value for name, value in values.items()}
         for kind, score in (("by_user", evaluation.score), ("alone", evaluation.alone)):
             if score is None:
                 continue

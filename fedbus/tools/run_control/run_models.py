@@ -123,7 +123,7 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
         choice.fold(data)
         if isinstance(data, ModelPublished):
             models.setdefault(data.round, data.model)
-        elif isinstance(data, ModelEvaluated):
+        elif isinstance(data, ModelEvaluated) and not data.side_by_side:
             # Each evaluation repeats the base model's score, but without naming the sites that measured it. Such a
             # repetition must not replace the score that names them.
             for scored in rounds_in(data):

@@ -30,7 +30,7 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int, *, is_ind
         # The results by class may have expired in the object store. The other doubts do not need them.
         with suppress(FedbusError, ValueError):
             details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
-    sites = [await _site_view(bus, started.run, site) for site in started.config.sites]
+    sites = [await _site_view(bus, started, site) for site in started.config.sites]
     # A site that has withdrawn is a doubt too, if the model still contains its updates.
     withdrawn = sorted(await withdrawn_sites_in(bus, started, number))
     sites += [RealUserView(site, is_withdrawn=True) for site in withdrawn]
@@ -53,10 +53,10 @@ async def _label_counts(bus: EventBus, run: str) -> tuple[Counter[int], int]:
     return labels, sum(data.by_person for data in by_user.values())
 
 
-async def _site_view(bus: EventBus, run: str, site: str) -> RealUserView:
+async def _site_view(bus: EventBus, started: RunStarted, site: str) -> RealUserView:
     """Return the view of a site after all its ``user.joined``. Any of them can report doubts about its data."""
-    view = RealUserView(site)
-    async for stored in stored_events(bus, filter_of(UserJoined, run=run, user=site)):
+    view = RealUserView(site, may_grow=contents_of(started).side_by_side)
+    async for stored in stored_events(bus, filter_of(UserJoined, run=started.run, user=site)):
         if isinstance(stored.event.data, UserJoined):
             view.fold(stored.event.data)
     return view

@@ -25,6 +25,7 @@ class RealUserView:
         doubts: the codes of all doubts so far. They stay after the site repairs its data, because earlier rounds used
             the old data.
         is_withdrawn: whether the operator has erased what the site sent to the run.
+        may_grow: whether the run expects its number of examples to change.
     """
 
     user: str
@@ -35,6 +36,7 @@ class RealUserView:
     excused: dict[int, str] = field(default_factory=dict)
     doubts: set[Doubt] = field(default_factory=set)
     is_withdrawn: bool = False
+    may_grow: bool = False
     _announced: int | None = None
     """The number of training examples in its latest ``user.joined`` without a problem."""
 
@@ -55,7 +57,7 @@ class RealUserView:
         # A site misses changes in a folder that its own code reads, but its number of examples shows most of them. In a
         # fit it misses none, and that number also changes with its minimum, as when it approves its small cells.
         has_other_count = data.examples is not None and self._announced not in (None, data.examples)
-        if has_other_count and data.fit is None:
+        if has_other_count and data.fit is None and not self.may_grow:
             self.doubts.add("changed_data")
         # Joining again with the same number does not hide a larger one that its updates have claimed.
         if data.examples != self._announced:

@@ -121,6 +121,7 @@ class RunView(RunPhase):
         by_class: the results by class of the rounds whose details were given to ``note_details``.
         base_ranked: the base model's rivals on the held-out examples, once ``note_details`` has got those of round 0.
         result_details: the details of the ``earlier_result`` of ``doubts.py``, once a report has fetched them.
+        class_names: the run's classes, once a report that names some has fetched them.
         fit_result, study_result: the object to which ``fit_result_ref`` refers, once a report has fetched it.
     """
 
@@ -142,6 +143,7 @@ class RunView(RunPhase):
     by_class: dict[int, ClassResults] = field(default_factory=dict)
     base_ranked: tuple[Ranked, ...] = ()
     result_details: EvaluationDetails | None = None
+    class_names: tuple[str, ...] = ()
     fit_result_ref: Ref | None = None
     fit_result: FitResult | None = None
     study_result: StudyResult | None = None
@@ -223,7 +225,9 @@ class RunView(RunPhase):
 
     @property
     def evaluations(self) -> dict[int, ModelEvaluated]:
-        """The evaluations by round, in ascending order from round 0."""
+        """The evaluations by round, in ascending order from round 0. Those side by side have no score to list."""
+        if self.has.side_by_side:
+            return {}
         by_round = {0: self.base_evaluation}
         by_round |= {number: round_.evaluation for number, round_ in sorted(self.rounds.items())}
         return {number: evaluation for number, evaluation in by_round.items() if evaluation is not None}
@@ -239,6 +243,10 @@ class RunView(RunPhase):
     def newest_evaluation(self) -> ModelEvaluated | None:
         """The evaluation of the last evaluated round that ``is_kept``, which can be round 0."""
         return next((data for data in reversed(self.evaluations.values()) if self.is_kept(data.round)), None)
+
+    def class_name(self, index: int) -> str:
+        """Return the name of a class, or its number if ``class_names`` lacks it."""
+        return self.class_names[index] if index < len(self.class_names) else f"class {index + 1}"
 
     def is_kept(self, number: int) -> bool:
         """Return whether a round's model counts as a result.
@@ -372,7 +380,9 @@ class RunView(RunPhase):
                 self.started = data
                 self._router = RoundRouter(data.config)
                 self._hostile = frozenset(data.attackers)
-                self.real_users = {name: RealUserView(name) for name in data.config.sites}
+                self.real_users = {
+                    name: RealUserView(name, may_grow=self.has.side_by_side) for name in data.config.sites
+                }
             case UserJoined() | UserEvaluated():
                 # No round's view needs a site's joins or evaluations.
                 if user := self.real_users.get(data.user):
@@ -461,7 +471,7 @@ class RunView(RunPhase):
         """Pass an event to the rounds that it concerns, and update what the run keeps across rounds."""
         assert self.started is not None
         if isinstance(data, ModelEvaluated):
-            if self.base is None:
+            if self.base is None and not data.side_by_side:
                 self.base = data.base
                 self.base_halves = data.base_halves
             if data.round == 0:

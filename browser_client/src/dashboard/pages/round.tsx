@@ -38,6 +38,7 @@ import { Waterfall } from '../parts/waterfall';
 import { useCommands } from '../run/command';
 import { CommandResponse } from '../run/command_response';
 import { RoundProgress } from '../run/current_round';
+import { SideBySideCard } from '../run/side_by_side';
 import { RoundMarks, RoundUndo } from '../run/undo';
 import { runStartOf } from '../run_objects';
 import { learningRateText, thingsOf, userName } from '../run_texts';
@@ -76,7 +77,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
     return <Notice title={`Round ${number}`}>This run has only {quantity(roundsNeeded(view), 'rounds')}.</Notice>;
   }
   const isUnscored = phaseOf(round) === 'published' && run.playback.latest('evaluation.failed', number) !== null;
-  const hasScores = !isUnscored && !round.isDropped && hasEvaluations(view.has);
+  const hasScores = !isUnscored && !round.isDropped && hasEvaluations(view.has) && !view.has.side_by_side;
   // Only an asynchronous run has a `router`. Its round can expect updates (`users` counts them) from the tasks of
   // earlier rounds, without assigning any new ones.
   const awaitsEarlierTasks = round.users > 0 && round.planned_at !== null && view.router !== null;
@@ -94,6 +95,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         {hasScores && <HeldOutScores view={view} round={round} />}
         <FurtherFigures run={run} round={round} hasScores={hasScores} />
       </dl>
+      {view.has.side_by_side && <SideBySideCard run={run} round={number} />}
       <div class="columns even">
         {drawnSections > 1 && <Explanation run={run} round={round} />}
         {drawnSections > 2 && (

@@ -8,6 +8,7 @@ import { useRunName } from '../context';
 import { clockTime, NAMES_IN_A_LINE, quantity, shortList } from '../format';
 import { scoreText } from '../metric';
 import { endReason } from '../run/progress_text';
+import { sideBySideText } from '../run/side_by_side';
 import { wordingOf } from '../wording';
 import { ExternalText, Link } from './elements';
 
@@ -76,6 +77,7 @@ export function summaryOf(entry: Entry): string {
     case 'fedbus.user.joined':
       return `${where}: ${problemOf(event.data) || 'takes part'}`;
     case 'fedbus.user.evaluated':
+      if (event.data.side_by_side) return `${where}: ${sideBySideText(event.data.side_by_side)}`;
       return `${where}: ${event.data.score ? scoreText(event.data.score) : problemOf(event.data)}`;
     case 'fedbus.update.rejected':
       // This type also records an excuse, with a special value in `attempt`.
@@ -106,7 +108,7 @@ export function summaryOf(entry: Entry): string {
     case 'fedbus.evaluation.failed':
       return `${where}: ${endReason(event.data.reason)}`;
     case 'fedbus.model.evaluated':
-      return `${where}: ${scoreText(event.data.updated)}`;
+      return `${where}: ${event.data.side_by_side.map(sideBySideText).join('; ') || scoreText(event.data.updated)}`;
     case 'fedbus.run.finished':
       return event.data.reason === '' ? event.data.status : `${event.data.status}: ${event.data.reason}`;
     default:

@@ -13,6 +13,7 @@ import { useRunName } from '../context';
 import { asSentence, capital, counted, quantity } from '../format';
 import { criteriaOf, metricBy, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
+import { SiteSideBySide } from '../run/side_by_side';
 import { roundName } from '../run_texts';
 import { approveCommand } from '../starting/site_commands';
 import { stateOf } from '../user_states';
@@ -49,7 +50,7 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
   const aside = (
     <div class="tools">
       {until === undefined && <span class="soft">{tally(sites.map(({ user }) => connections.get(user)))}</span>}
-      {view.has.interim_models && criterionMenu}
+      {view.has.interim_models && !view.has.side_by_side && criterionMenu}
     </div>
   );
   return (
@@ -57,6 +58,7 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
       <p class="lead">
         {shows('score') && `${capital(metricBy(criterion, view.kind).name)} on each site's own test examples. `}
         {shows('alone') && comparisonText(criterion)}
+        {view.has.side_by_side && "“Own model” is what a site's photos and labels give alone."}
       </p>
       <ul class="plain sites">
         {shown.map((site) => (
@@ -127,6 +129,7 @@ function Site(props: SiteProps): JSX.Element {
       )}
       {owed && !isExcused && <WayOn site={site} run={view.run} isRevoked={connection === 'revoked'} />}
       {view.has.interim_models && <SiteScores {...props} />}
+      {view.has.side_by_side && <SiteSideBySide run={run} site={user} until={until} />}
     </li>
   );
 }

@@ -27,6 +27,7 @@ import { useBaseName } from './base_name';
 import { LabelsByClass, useBaseline } from './labels';
 import { roundsText } from './progress_text';
 import { type Reading, readingsOf } from './readings';
+import { SideBySideCard } from './side_by_side';
 
 interface Props {
   readonly run: OpenRun;
@@ -35,6 +36,7 @@ interface Props {
 
 export function Quality({ run, details }: Props): JSX.Element {
   const baseline = useBaseline(run);
+  if (run.playback.view.has.side_by_side) return <SideBySideCard run={run} />;
   return (
     <>
       <QualityCard {...{ run, details, baseline }} />

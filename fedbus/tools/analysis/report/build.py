@@ -37,6 +37,7 @@ from fedbus.tools.views.privacy import privacy_of
 from fedbus.tools.views.real_user import RealUserView
 from fedbus.tools.views.round import RoundView, TaskView, seconds_between
 from fedbus.tools.views.run import RunView
+from fedbus.tools.views.side_by_side import side_by_side_of
 from fedbus.tools.views.user_statistics import UserResults, summary_of
 
 MOST_LEFT_OUT = 10
@@ -122,6 +123,7 @@ def build_report(
         privacy=privacy_of(view),
         base_scored_by=view.base_evaluation.users if view.base_evaluation else (),
         real_users=_real_users(view),
+        side_by_side=side_by_side_of(view),
         visitors=visitors_report(view),
         fit=view.fit_result,
         study=view.study_result,
@@ -228,6 +230,7 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
         code=failed.code if failed else None,
         privacy=view.privacy,
         scored_by=view.evaluation.users if view.evaluation else (),
+        side_by_side=view.evaluation.side_by_side if view.evaluation else (),
         new_examples=visitors.examples[view.number] if visitors else None,
         corrections=visitors.corrections[view.number] if visitors and run.has.classes else None,
         went_back_to=run.visitors.went_back.get(view.number) if run.visitors else None,

@@ -17,6 +17,7 @@ from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, Measure, Mo
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
+from fedbus.agents.core.schemas.side_by_side import PooledSideBySide
 from fedbus.agents.core.views.best import is_outdone, marks_for
 from fedbus.agents.core.views.metric import leading_measure, metric_of
 from fedbus.agents.core.views.result import RunResult
@@ -27,6 +28,7 @@ from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.views.agreement import Agreement
 from fedbus.tools.views.comparison import Baseline, Comparison
 from fedbus.tools.views.privacy import Privacy
+from fedbus.tools.views.side_by_side import SideBySideResult
 from fedbus.tools.views.user_statistics import UserSummary
 from fedbus.tools.views.visitors import Pool
 
@@ -114,6 +116,9 @@ class RoundReport(_Figures, _Numbered):
     code: str | None = optional(None, "error code of the failure, if it has one (see docs/reference/errors.md)")
     privacy: RoundPrivacy | None = optional(None, "only with secure aggregation, once the round has its model")
     scored_by: tuple[str, ...] = optional((), "the real users whose scores are pooled")
+    side_by_side: tuple[PooledSideBySide, ...] = optional(
+        (), "only if a teacher labels the sites' photos: the scores, on the labels of this round"
+    )
     new_examples: int | None = optional(None, "examples that visitors report for the first time")
     corrections: int | None = optional(None, "those of them that the model got wrong")
     went_back_to: int | None = optional(None, "round of the starting model, if the operator went back")
@@ -252,6 +257,9 @@ class RunReport(Frozen):
     cost: CostReport = CostReport()
     privacy: Privacy | None = optional(None, "only with secure aggregation")
     real_users: tuple[RealUserReport, ...] = optional((), "the users who keep their examples, such as sites")
+    side_by_side: SideBySideResult | None = optional(
+        None, "only if a teacher labels the sites' photos, in place of all other scores: those of the newest model"
+    )
     base_scored_by: tuple[str, ...] = optional((), "those whose scores of the base model are pooled")
     visitors: VisitorsReport | None = optional(
         None, "only in runs with visitors, whose users are the places of a round"

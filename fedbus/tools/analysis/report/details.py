@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.tools.analysis.fit_result import note_result
@@ -15,9 +18,13 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     """Return the confusion matrices of the run's newest evaluation, or None before the first one.
 
     As a side effect, this stores in ``view`` the results by class of that model, of the best one, and of the one that
-    is the run's result. It also stores what a baseline needs, and the result of a fit.
+    is the run's result. It also stores what a baseline needs, the result of a fit, and the names of
+    classes that may be unconfirmed.
     """
     await note_fit_result(bus, view)
+    if view.started and view.has.side_by_side:
+        with suppress(ObjectMissingError):
+            view.class_names = RunDataset.model_validate_json(await bus.objects.get(view.started.dataset)).classes
     for evaluation in view.incomplete_evaluations:
         await note_details_if_kept(bus, view, evaluation)
     newest = view.newest_evaluation

@@ -11,6 +11,7 @@ from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.metric import epsilon_text
 from fedbus.data.wording import first_of, some_of
 from fedbus.tools.analysis.report.content import RealUserReport, RoundReport, RunReport
+from fedbus.tools.analysis.report.side_by_side_text import side_by_side_notes, side_by_side_table
 from fedbus.tools.analysis.report.visitor_text import MAX_ROUNDS, visitor_rounds
 from fedbus.tools.analysis.text_tables import NONE, TextTable
 
@@ -89,6 +90,10 @@ def sites_table(report: RunReport, has: RunContents) -> TextTable:
 
     The rounds of a fit are only iterations towards one result, so its table mentions no rounds.
     """
+    if report.side_by_side:
+        return side_by_side_table(report.side_by_side)
+    if has.side_by_side:
+        return TextTable("", ("site", "photos", "test"), [_site_cells(site) for site in report.real_users])
     return real_users_table(report) if has.interim_models else fitting_sites_table(report)
 
 
@@ -157,12 +162,15 @@ def fitting_sites_table(report: RunReport) -> TextTable:
 def absences(report: RunReport) -> Iterator[str]:
     """Yield a line for each site that has a problem or no scores, and one for each reason for which it was excused.
 
-    The last lines name the tables that the scores lack.
+    Scores side by side begin with their notes. The last lines name the tables that the scores lack.
     """
+    compared = report.side_by_side
+    if compared:
+        yield from side_by_side_notes(compared)
     for site in report.real_users:
-        if site.problem:
+        if site.problem and not (compared and compared.without_scores.get(site.user) == site.problem):
             yield f"{site.user} does not take part: {site.problem}"
-        elif site.why_no_scores:
+        elif site.why_no_scores and not compared:
             yield f"{site.user} has no scores: {site.why_no_scores}"
         rounds_by_reason: dict[str, list[str]] = {}
         for number, reason in site.excused.items():

@@ -194,7 +194,8 @@ def _print_users(saved: SavedReport) -> None:
 def print_sites(result: RunReport, view: RunView) -> None:
     """Print the scores that each site has measured, and which sites were absent."""
     table = sites_table(result, view.has)
-    console.print(ruled_table(table.headings, table.rows))
+    if table.rows:
+        console.print(ruled_table(table.headings, table.rows, "<" * table.labels + ">"))
     for line in filter(None, (table.caption, *absences(result))):
         console.print(line, soft_wrap=True)
 

@@ -29,6 +29,7 @@ from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.core.views.metric import criterion_text, leading_measure
+from fedbus.agents.core.views.side_by_side import figures_text, pooled_text
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.watching.run_phrases import (
@@ -104,6 +105,12 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case ModelPublished() as data:
             # Clients measure a model before they train it, so a round reveals the accuracy of the previous model.
             return _own_accuracy_line(view, data.round - 1)
+        # Round 0 is the teacher itself, and the scores of round 1 repeat it.
+        case ModelEvaluated(round=0) | EvaluationFailed(round=0) if view.has.side_by_side:
+            return None
+        case ModelEvaluated() as data if data.side_by_side:
+            figures = "; ".join(map(pooled_text, data.side_by_side))
+            return f"round {data.round}: {figures}; {_round_figures(view.rounds[data.round], view)}"
         case ModelEvaluated() as data:
             return _evaluation_line(data, view) + _held_back_clause(view, data.round)
         # No site has sent scores, which only the wording of the reason shows. Sites may keep their scores, so the line
@@ -255,6 +262,8 @@ def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
     """
     user = view.real_users[data.user]
     model = f"round {data.round}" if data.round else "base model"
+    if data.side_by_side:
+        return f"{model} at {data.user}: {figures_text(data.side_by_side)}" if data.round else None
     if data.score is None:
         before = user.evaluations.get(data.round - 1)
         if before and before.problem == data.problem:

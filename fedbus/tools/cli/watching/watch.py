@@ -25,8 +25,14 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.analysis.report import read_details
-from fedbus.tools.cli.results.report import doubts_before_result, print_estimates, print_rare_classes, print_study
+from fedbus.tools.analysis.report import build_report, read_details
+from fedbus.tools.cli.results.report import (
+    doubts_before_result,
+    print_estimates,
+    print_rare_classes,
+    print_sites,
+    print_study,
+)
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.console import console, print_notice, print_warnings
@@ -98,6 +104,8 @@ async def watch(
                 console.print(f"for all tables and figures: fedbus report {run}", soft_wrap=True)
             elif display.view.fit_result:
                 print_estimates(display.view.fit_result)
+            elif display.view.has.side_by_side:
+                print_sites(build_report(display.view, None), display.view)
             else:
                 print_rare_classes(display.view)
             if comparison := comparison_of(display.view):

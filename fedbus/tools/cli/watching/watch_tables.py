@@ -110,7 +110,7 @@ def site_listings(view: RunView) -> tuple[Listing, Listing]:
     """
     report = build_report(view, details=None)
     sites = sites_table(report, view.has)
-    sides = "<".ljust(len(sites.headings), ">")
+    sides = ("<" * sites.labels).ljust(len(sites.headings), ">")
     lines = [*columns([sites.headings, *sites.rows], sides), *absences(report)]
     return _last_rows(pooled_table(report)), Listing(len(lines), lambda height: _table(lines[:height]), least=2)
 

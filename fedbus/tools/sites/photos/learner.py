@@ -162,8 +162,7 @@ class PhotoLearner(SiteLearner[Vector]):
             lesson = labelled.lesson
             weights = lesson.weights(lesson.guesses)
             groups = kept_groups(self._run, photos.ids, photos.features, weights, self._setup.min_count)
-            tests = {labelled.collection.held_out.ids[photo]: label for photo, label in labelled.labels.tests.items()}
-            self._scorer = PhotoScorer(labelled.collection, lesson, groups, tests)
+            self._scorer = PhotoScorer(labelled.collection, lesson, groups, labelled.labels.tests)
         return self._scorer
 
     def _read_labels(self, collection: Collection) -> _Labelled:

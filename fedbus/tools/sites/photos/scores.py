@@ -19,13 +19,7 @@ from fedbus.agents.core.labels.teaching import NO_CLASS, Lesson
 from fedbus.agents.core.schemas.events import SiteEvaluation, UserEvaluated
 from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem
 from fedbus.agents.core.schemas.side_by_side import PhotoMeasure, SideBySide
-from fedbus.agents.core.views.side_by_side import (
-    AGREEMENT_CAVEAT,
-    HOW_TO_GET_ACCURACY,
-    figures_text,
-    gain_text,
-    unconfirmed_text,
-)
+from fedbus.agents.core.views.side_by_side import HOW_TO_GET_ACCURACY, figures_text, remarks_on, unconfirmed_text
 from fedbus.class_sums.groups import Group, Indices
 from fedbus.class_sums.memory import weighted_head
 from fedbus.data.wording import number_of
@@ -65,10 +59,10 @@ class TrueLabels(NamedTuple):
     picked: int
 
     @classmethod
-    def of(cls, held_out: Photos, reviewed: Mapping[str, int]) -> TrueLabels:
-        """Take those of folders, and those that the owner has given to test photos, by their ids."""
+    def of(cls, held_out: Photos, reviewed: Mapping[int, int]) -> TrueLabels:
+        """Take those of folders, and those that the owner has given to test photos."""
         offered = [photo for photo in range(len(held_out)) if photo not in held_out.labels]
-        given = {photo: reviewed[held_out.ids[photo]] for photo in offered if held_out.ids[photo] in reviewed}
+        given = {photo: reviewed[photo] for photo in offered if photo in reviewed}
         sample = offered[: random_sample([photo in given for photo in offered])]
         counted = {photo: given[photo] for photo in sample if photo in given}
         return cls({**held_out.labels, **counted}, len(sample) - len(counted), len(given) - len(counted))
@@ -111,12 +105,10 @@ class PhotoScores:
             unconfirmed: the names of the classes that nobody has confirmed.
             sent: the result of ``message``, if the lines are to say why it has no scores.
         """
-        if self.accuracy:
-            lines = [figures_text(self.accuracy), gain_text(self.accuracy)]
-        elif self.agreement:
-            lines = [figures_text(self.agreement), AGREEMENT_CAVEAT, HOW_TO_GET_ACCURACY]
+        if counts := self.accuracy or self.agreement:
+            lines = [figures_text(counts), *remarks_on(counts)]
         else:
-            lines = ["no scores, because no photo has a label or a guess", HOW_TO_GET_ACCURACY]
+            lines = ["there are no scores, because no photo has a label or a guess", HOW_TO_GET_ACCURACY]
         lines += [*self._on_test_photos(), unconfirmed_text(unconfirmed)]
         if sent and sent.event.problem:
             lines.append(f"The site sends no scores, because {PROBLEMS[sent.event.problem]}.")
@@ -143,14 +135,14 @@ class PhotoScorer:
     Attributes:
         lesson: that of ``collection.training``.
         groups: those of the same photos. There may be none.
-        test_labels: the classes that the owner has given to test photos, by their ids. The review must offer these
-            photos in the order of ``collection.held_out``.
+        test_labels: the classes that the owner has given to test photos, by their indices in ``collection.held_out``.
+            The review must offer them in that order.
     """
 
     collection: Collection
     lesson: Lesson
     groups: Sequence[Group]
-    test_labels: Mapping[str, int]
+    test_labels: Mapping[int, int]
 
     def scores(self, shared: Head) -> PhotoScores:
         """Return the scores of a shared model, beside those of the teacher and the site's own model."""

@@ -1,0 +1,161 @@
+/**
+ * The scores of a run in which a teacher labels the sites' photos. The labels differ between rounds, so there is no
+ * curve. The words mirror agents/core/views/side_by_side.py.
+ */
+import type { JSX } from 'preact';
+import { shownChange, verdictOn } from '../../runs/chance';
+import { problemOf } from '../../runs/real_users';
+import { sideBySideOf, type SideBySideResult } from '../../runs/side_by_side';
+import type { PooledSideBySide, SideBySide } from '../../schemas/generated/events';
+import { SIDE_BY_SIDE } from '../../schemas/generated/results';
+import { capital, quantity, shortList } from '../format';
+import { ACCURACY } from '../metric';
+import type { OpenRun } from '../model';
+import { ExternalText, Figure } from '../parts/elements';
+import { useManifest } from '../run_objects';
+
+const MODELS = { shared: 'shared model', own: 'own model', teacher: 'teacher' } as const;
+type Model = keyof typeof MODELS;
+const models = Object.keys(MODELS) as Model[];
+
+const shareOf = (counts: SideBySide, model: Model): number => counts[model] / counts.photos;
+const shareText = (counts: SideBySide, model: Model): string => ACCURACY.text(shareOf(counts, model));
+
+/** Return a text such as "accuracy on 40 test photos". */
+function basisText({ measure, photos }: SideBySide): string {
+  return `${measure} on ${quantity(photos, measure === 'accuracy' ? 'test photos' : 'training photos')}`;
+}
+
+export function sideBySideText(counts: SideBySide): string {
+  const figures = models.map((model) => `${MODELS[model]} ${shareText(counts, model)}`);
+  return `${basisText(counts)}: ${figures.join(', ')}`;
+}
+
+/** The card with the pooled scores of a round's model, by default of the newest one. */
+export function SideBySideCard({ run, round }: { run: OpenRun; round?: number }): JSX.Element | null {
+  const result = sideBySideOf(run.playback.view, round);
+  if (result === null && round !== undefined) return null;
+  return (
+    <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={false}>
+      {result ? (
+        <Scores run={run} result={result} />
+      ) : (
+        <div id="no-scores">
+          <h2>No model{run.playback.view.finished_at === null && ' yet'}</h2>
+          <p class="lead">Each site scores each model beside the teacher, and beside a model of its photos alone.</p>
+        </div>
+      )}
+    </section>
+  );
+}
+
+function Scores({ run, result }: { run: OpenRun; result: SideBySideResult }): JSX.Element {
+  const { round, pooled, sites } = result;
+  const hasAgreement = [...pooled, ...sites.values()].some(({ measure }) => measure === 'agreement');
+  return (
+    <>
+      <h2>The model of round {round}</h2>
+      {pooled.map((pool) => (
+        <Pool key={pool.measure} pool={pool} />
+      ))}
+      <div class="remarks">
+        {pooled.length === 0 && <p class="lead">{whyNotPooled(run, round)}</p>}
+        {hasAgreement && <p class="lead">{SIDE_BY_SIDE.on_agreement}</p>}
+        <Unconfirmed run={run} round={round} />
+        {withoutScores(run, round).map((line) => (
+          <p key={line} class="lead">
+            <ExternalText>{line}</ExternalText>
+          </p>
+        ))}
+      </div>
+    </>
+  );
+}
+
+function whyNotPooled({ playback }: OpenRun, round: number): string {
+  if (playback.latest('evaluation.failed', round) !== null) return 'No site has sent scores. Each sees its own.';
+  if (playback.view.finished_at !== null) return 'There are no scores of all sites together.';
+  return 'The scores of all sites together appear when each has measured the model or is excused.';
+}
+
+function withoutScores({ playback: { view } }: OpenRun, round: number): string[] {
+  return [...view.real_users.values()].flatMap(({ user, evaluations }) => {
+    const problem = problemOf(evaluations.get(round));
+    return problem ? `${user} has no scores: ${problem}.` : [];
+  });
+}
+
+function Pool({ pool }: { pool: PooledSideBySide }): JSX.Element {
+  const label = `${basisText(pool)} at ${quantity(pool.users.length, 'sites')}`;
+  return (
+    <div class="verdict" data-measure={pool.measure}>
+      <div>
+        <dl class="leading">
+          <Figure value={shareText(pool, 'shared')} label={label} />
+        </dl>
+        {/* Agreement cannot show a gain. */}
+        {pool.measure === 'accuracy' && (
+          <>
+            <Lead counts={pool} rival="teacher" />
+            <Lead counts={pool} rival="own" />
+          </>
+        )}
+      </div>
+      <Bars counts={pool} />
+    </div>
+  );
+}
+
+/** Say how far the shared model is from another one. */
+function Lead({ counts, rival }: { counts: SideBySide; rival: Model }): JSX.Element {
+  const before = shareOf(counts, rival);
+  const after = shareOf(counts, 'shared');
+  const tone = verdictOn('share', before, after, counts.photos);
+  const points = ACCURACY.text(Math.abs(shownChange(ACCURACY, before, after))).replace('%', ' points');
+  const distance = `${points} ${tone === 'gain' ? 'above' : 'below'}`;
+  return (
+    <p class="margin">
+      <b data-tone={tone}>{tone === 'unclear' ? 'Within chance of' : distance}</b> the {MODELS[rival]}
+    </p>
+  );
+}
+
+function Bars({ counts }: { counts: SideBySide }): JSX.Element {
+  return (
+    <ul class="plain alternatives" aria-label={capital(basisText(counts))}>
+      {models.map((model) => (
+        <li key={model} style={{ '--length': `${100 * shareOf(counts, model)}%` }}>
+          <span>{capital(MODELS[model])}</span>
+          <span>{shareText(counts, model)}</span>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+function Unconfirmed({ run, round }: { run: OpenRun; round: number }): JSX.Element | null {
+  const { value: manifest } = useManifest(run);
+  const indices = run.playback.latestData('fedbus.model.published', round)?.head?.unconfirmed ?? [];
+  if (indices.length === 0) return null;
+  const names = indices.map((index) => manifest?.model.classes[index] ?? `class ${index + 1}`);
+  return (
+    <p id="unconfirmed">
+      {SIDE_BY_SIDE.unconfirmed}: <ExternalText>{shortList(names)}</ExternalText>.
+    </p>
+  );
+}
+
+/** One site's scores of the model of the round `until`, or of the newest one. */
+export function SiteSideBySide(props: { run: OpenRun; site: string; until: number | undefined }): JSX.Element | null {
+  const result = sideBySideOf(props.run.playback.view, props.until);
+  const counts = result?.sites.get(props.site);
+  if (!result || !counts) return null;
+  return (
+    <>
+      <p class="lead">
+        {capital(basisText(counts))}, round&nbsp;{result.round}
+      </p>
+      <Bars counts={counts} />
+    </>
+  );
+}

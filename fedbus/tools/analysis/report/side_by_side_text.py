@@ -1,0 +1,38 @@
+"""Format the scores of a run in which a teacher labels the sites' photos, for the terminal and for notebooks."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.side_by_side import SideBySide
+from fedbus.agents.core.views.side_by_side import remarks_on, share_text, unconfirmed_text
+from fedbus.data.wording import number_of
+from fedbus.tools.analysis.text_tables import TextTable
+from fedbus.tools.views.side_by_side import SideBySideResult
+
+_HEADINGS = ("site", "measure", "photos", "teacher", "own model", "shared model")
+
+
+def side_by_side_table(result: SideBySideResult) -> TextTable:
+    """Return a row for each site with scores, and one for each sum of several sites. There may be no row."""
+    rows = [_row(site, counts) for site, counts in result.sites.items()]
+    for pool in result.pooled:
+        if len(pool.users) > 1 or not result.sites:
+            rows.append(_row(number_of(len(pool.users), "sites"), pool))
+    caption = f"Shared: the model of round {result.round}. Own: what each site's photos and labels give alone."
+    return TextTable(caption if rows else "", _HEADINGS, rows, labels=2)
+
+
+def _row(name: str, counts: SideBySide) -> tuple[str, ...]:
+    shares = [share_text(hits, counts) for hits in (counts.teacher, counts.own, counts.shared)]
+    return name, counts.measure, f"{counts.photos:,}", *shares
+
+
+def side_by_side_notes(result: SideBySideResult) -> list[str]:
+    """Return the lines below the table: what the figures mean, the unconfirmed classes, and the sites without any."""
+    lines = [line for pool in result.pooled for line in remarks_on(pool)]
+    if not result.pooled:
+        # Agreement needs its explanation also while the sums wait for a site.
+        agreements = [counts for counts in result.sites.values() if counts.measure == "agreement"]
+        lines = list(remarks_on(agreements[0])) if agreements else []
+    lines.append(unconfirmed_text(result.unconfirmed))
+    lines += [f"{site} has no scores: {reason}" for site, reason in result.without_scores.items()]
+    return [line for line in lines if line]

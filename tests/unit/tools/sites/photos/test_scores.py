@@ -1,0 +1,111 @@
+"""A site scores three models on the same photos, calls only random true labels accuracy, and sends four counts."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from fedbus.agents.core.schemas.events import UserEvaluated
+from fedbus.agents.core.schemas.photo_labels import Answer
+from fedbus.agents.core.schemas.side_by_side import SideBySide
+from fedbus.class_sums.groups import Group
+from fedbus.tools.sites.learner import SiteSetup
+from fedbus.tools.sites.photos.collection import Collection, Photos
+from fedbus.tools.sites.photos.scores import PhotoScorer, random_sample
+
+CLASSES = ("red", "lime", "blue")
+RIGHT = np.eye(3, 4)
+"""A shared model that is always right."""
+EVENT = UserEvaluated(run="parts", round=1, user="bern", model="a" * 64)
+SETUP = SiteSetup(Path("photos"))
+
+
+def photos(count, *, in_folders=False, is_rejected=False):
+    """Return photos of the class ``index % 3``. The teacher takes blue ones for red."""
+    truth = np.arange(count) % 3
+    features = (np.eye(3, 4)[truth] + np.random.default_rng(count).normal(0, 0.02, (count, 4))).astype(np.float32)
+    guesses = (truth % 2).tolist()
+    answers = tuple(Answer(guess=guess, probabilities=((guess, 0.9),), is_rejected=is_rejected) for guess in guesses)
+    ids = tuple(f"{index:04}" for index in range(count))
+    labels = dict(enumerate(truth.tolist())) if in_folders else {}
+    return Photos(Path("photos"), ids, ids, labels, features, answers, CLASSES)
+
+
+def scores_of(training, held_out, *, grouped=30, reviewed=(), tested=()):
+    lesson = training.teaching.after({photo: photo % 3 for photo in reviewed})
+    groups = [Group(np.arange(grouped), np.zeros(4), 1.0)] if grouped else []
+    collection = Collection(training, held_out, None, lambda _: b"")
+    return PhotoScorer(collection, lesson, groups, {photo: photo % 3 for photo in tested}).scores(RIGHT)
+
+
+def sent(scores, setup=SETUP):
+    event = scores.message(EVENT, setup).event
+    return event.side_by_side or event.problem
+
+
+def test_true_labels_of_held_out_photos_give_the_accuracy():
+    scores = scores_of(photos(30), photos(60, in_folders=True))
+    message = scores.message(EVENT, SETUP)
+    counts = {"measure": "accuracy", "photos": 60, "teacher": 40, "own": 40, "shared": 60}
+    assert message.model_dump(exclude_none=True) == {"event": {**EVENT.model_dump(), "side_by_side": counts}}
+    assert scores.lines(["blue"], message) == [
+        "accuracy on 60 test photos: teacher 66.7%, own model 66.7%, shared model 100.0%",
+        "In accuracy, the shared model is 33.3 points above the teacher, and 33.3 points above the own model.",
+        "Nobody has confirmed these classes with a label, so they rest on the teacher alone: blue.",
+    ]
+
+
+def test_a_difference_on_few_photos_is_within_chance():
+    assert "within chance of the teacher" in scores_of(photos(30), photos(30), tested=range(12)).lines()[1]
+
+
+def test_the_labels_of_a_review_give_only_agreement():
+    scores = scores_of(photos(30), photos(30), reviewed=range(30), tested=range(9))
+    assert sent(scores) == SideBySide(measure="agreement", photos=30, teacher=20, own=30, shared=30)
+    figures, caveat, advice, lack = scores.lines()
+    assert figures == "agreement on 30 training photos: teacher 66.7%, own model 100.0%, shared model 100.0%"
+    assert "favours the own model" in caveat
+    assert "test/CLASS/" in advice
+    assert lack == "Accuracy needs 10 labelled test photos, and has 9."
+
+
+def test_a_photo_outside_of_groups_is_in_no_count_that_leaves():
+    grown = scores_of(photos(31), photos(0))
+    assert sent(grown) == sent(scores_of(photos(30), photos(0)))
+    assert grown.agreement.photos == 31
+
+
+@pytest.mark.parametrize(
+    ("pattern", "size"),
+    [("", 0), ("....", 0), ("xxx..", 3), ("xxxx.x", 6), (".xxxx", 5), ("x.x.x.x.x", 1), ("xxxx......x", 4)],
+)
+def test_only_the_first_test_photos_are_a_random_sample(pattern, size):
+    assert random_sample([mark == "x" for mark in pattern]) == size
+
+
+def test_test_photos_that_the_owner_has_picked_give_no_accuracy():
+    scores = scores_of(photos(30), photos(60), tested=range(0, 60, 3))
+    assert sent(scores).measure == "agreement"
+    assert scores.lines()[-1].startswith("Not counted: 19 labelled test photos after too many skipped ones.")
+    with_skip = scores_of(photos(30), photos(60), tested={*range(12)} - {5})
+    assert sent(with_skip).photos == 11
+    assert with_skip.lines()[-1].startswith("The accuracy leaves out 1 skipped test photo.")
+
+
+def test_the_minimum_decides_what_leaves_and_not_what_the_site_sees():
+    scores = scores_of(photos(30), photos(12, in_folders=True))
+    assert sent(scores, SiteSetup(Path(), min_count=12)).measure == "accuracy"
+    assert sent(scores, SiteSetup(Path(), min_count=13)).measure == "agreement"
+    assert sent(scores, SiteSetup(Path(), min_count=31)) == "few_labels"
+    kept = scores.message(EVENT, SiteSetup(Path(), keeps_scores=True))
+    assert kept.event == EVENT.model_copy(update={"problem": "kept"})
+    first, *_, last = scores.lines(sent=kept)
+    assert first.startswith("accuracy on 12 test photos")
+    assert last == "The site sends no scores, because it keeps its scores to itself."
+
+
+@pytest.mark.parametrize("training", [photos(0), photos(6), photos(6, is_rejected=True)])
+def test_a_site_without_a_group_sends_no_number(training):
+    scores = scores_of(training, photos(30, in_folders=True), grouped=0)
+    assert sent(scores) == "few_photos"
+    assert scores.accuracy == SideBySide(measure="accuracy", photos=30, teacher=20, own=20, shared=30)

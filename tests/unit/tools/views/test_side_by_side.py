@@ -1,0 +1,93 @@
+"""Displays show the three models of a run with a teacher, keep accuracy and agreement apart, and rank no rounds."""
+
+import pytest
+from pydantic import ValidationError
+
+from fedbus.agents.core.client_protocol.rights import is_unpooled
+from fedbus.agents.core.schemas.events import EvaluationFailed, SiteEvaluation
+from fedbus.agents.core.views.status import RunSummary
+from fedbus.agents.runtime.pooling import pooled_evaluation
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.results import report_of
+from fedbus.tools.analysis.report.real_text import absences, sites_table
+from fedbus.tools.analysis.tables import round_rows, table_of
+from fedbus.tools.cli.watching.event_lines import log_line
+from fedbus.tools.exports.tracked_values import round_metrics
+from tests.support.builders import Stream
+from tests.vectors.run_views import side_by_side
+
+
+@pytest.fixture(scope="module")
+def view():
+    view = side_by_side().view
+    view.class_names = ("scratch", "dent", "fine")
+    return view
+
+
+def answers(view, *sites):
+    return [view.real_users[site].evaluations[2] for site in sites or view.real_users]
+
+
+async def pooled(view, *sites):
+    return await pooled_evaluation(MemoryObjects({}), view.started, (), [], answers(view, *sites))
+
+
+async def test_the_evaluator_adds_up_each_measure_separately(view):
+    evaluated = await pooled(view)
+    assert [pool.model_dump() for pool in evaluated.side_by_side] == [
+        {"measure": "accuracy", "photos": 80, "teacher": 44, "own": 68, "shared": 70, "users": ("bern", "lyon")},
+        {"measure": "agreement", "photos": 100, "teacher": 80, "own": 99, "shared": 90, "users": ("oslo",)},
+    ]
+    assert evaluated.updated.measures() == {}
+    assert is_unpooled(evaluated)
+    assert not is_unpooled(await pooled(view, "bern", "lyon"))
+    assert isinstance(await pooled(view, "porto"), EvaluationFailed)
+
+
+@pytest.mark.parametrize("change", [{"examples": 3}, {"problem": "kept"}, {"score": {"loss": 1}}])
+def test_the_counts_come_without_other_figures(view, change):
+    event = answers(view, "bern")[0].model_dump()
+    SiteEvaluation.model_validate({"event": event})
+    with pytest.raises(ValidationError):
+        SiteEvaluation.model_validate({"event": event | change})
+
+
+def test_the_report_is_about_the_newest_model_and_has_no_other_score(view):
+    report = report_of(view, None)
+    assert (report.warnings, report.best, report.result, report.base, view.result_round) == ((), None, None, None, 2)
+    assert sites_table(report, view.has).rows == [
+        ("bern", "accuracy", "40", "50.0%", "82.5%", "90.0%"),
+        ("lyon", "accuracy", "40", "60.0%", "87.5%", "85.0%"),
+        ("oslo", "agreement", "100", "80.0%", "99.0%", "90.0%"),
+        ("2 sites", "accuracy", "80", "55.0%", "85.0%", "87.5%"),
+    ]
+    gain, caveat, _advice, unconfirmed, without = absences(report)
+    assert gain == "In accuracy, the shared model is 32.5 points above the teacher, and within chance of the own model."
+    assert caveat.startswith("Agreement is not accuracy")
+    assert unconfirmed.endswith(": fine.")
+    assert without.startswith("porto has no scores: it has too few photos")
+    assert "agreement on 100 training photos at 1 site: teacher 80.0%" in repr(report)
+    assert "<td>87.5%</td>" in report._repr_html_()
+
+
+def test_a_list_of_runs_has_no_score(view):
+    stream, summary = Stream(), RunSummary()
+    for data in (view.started, view.rounds[2].evaluation):
+        summary.fold(stream.add(data))
+    assert (summary.score, summary.best, summary.result) == (None, None, None)
+
+
+def test_the_log_names_the_measure(view):
+    line = log_line(Stream().add(answers(view, "oslo")[0]), view)
+    assert line.endswith("oslo: agreement on 100 training photos: teacher 80.0%, own model 99.0%, shared model 90.0%")
+    line = log_line(Stream().add(view.rounds[2].evaluation), view)
+    assert line.startswith("round 2: accuracy on 80 test photos at 2 sites: teacher 55.0%, own model 85.0%, shared")
+
+
+def test_tables_and_trackers_name_the_measure(view):
+    metrics = round_metrics(round_rows(view)[-1], view)
+    assert metrics["accuracy_shared"] == 0.875
+    assert metrics["agreement_own"] == 0.99
+    assert metrics["agreement_shared_by_user/oslo"] == 0.9
+    assert not {"accuracy", "loss"} & table_of(view, "rounds").columns.keys()
+    assert table_of(view, "user_results").rows[-1] == ("oslo", 2, "agreement", 100, 0.8, 0.99, 0.9)
