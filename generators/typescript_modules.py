@@ -226,7 +226,7 @@ MODULES = {
             "MIN_COUNT": ("The default minimum of rows at a site.", MIN_COUNT),
             "DOUBTS": ("Why a real user's scores may mean little.", DOUBTS),
             "NO_LAST_ROUND": ("The `rounds` of a run that goes on until it is cancelled.", NO_LAST_ROUND),
-            "SURVIVED_FAILURES": ("Failures of a round that do not end a run with visitors.", SURVIVED_FAILURES),
+            "SURVIVED_FAILURES": ("Failures of a round that some runs survive.", SURVIVED_FAILURES),
             "EXCUSED": ("The `attempt` of the rejection that abandons the task of an absent user.", EXCUSED),
         },
         reads=[Progress],

@@ -250,7 +250,7 @@ class Driver(ABC):
             parent = await read(planned.base_model)
             before = None if planned.server_state is None else await read(planned.server_state)
             sums = [await read(ref) for ref in aggregation.sum.helper_sums or ()]
-            earlier = [await read(ref) for ref in aggregation.earlier_models]
+            earlier = [await read(ref) for ref in aggregation.earlier_objects]
             return await self._compute(aggregation.made, parent, before, new, sums, earlier)
 
     async def _store_model(self, aggregation: RoundAggregation, made: NewModel | None) -> ModelPublished:

@@ -269,7 +269,7 @@ class _Check:
 
     async def _check_end(self, data: events.RunFinished) -> None:
         # After a failed round that the run has survived, its count of rounds names one without a model.
-        may_survive = bool(self._config.population.survived_failures)
+        may_survive = bool(self._config.survived_failures)
         if may_survive and await find_data(self._history, events.RoundFailed, run=data.run, round=data.rounds):
             return
         model = await self._model_of(data.rounds)

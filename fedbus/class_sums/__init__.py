@@ -5,6 +5,9 @@ The server keeps what it has received (``memory``), leaves out what its trusted 
 solves a linear discriminant analysis (``discriminant``). Sums add up, so the order of their arrival does not matter.
 Start with ``run_kinds``, which attaches this package to the kernel, and then read ``head_sum`` and ``memory``.
 
+Sites that label their own photos with a teacher send sums of ``groups`` (``taught``). Each update replaces that site's
+earlier one, so these runs need no memory (``taught_sum``).
+
 A *part* is the share of one class in one update, or in one masked round: the mean features, the count and the weight of
 its examples (``parts``). Parts are kept apart from the total, so that they can be removed again. The *Gram matrix* is
 the sum of the features' outer products.

@@ -53,5 +53,6 @@ class ClassSumLearning(Learning):
 
     def new_sum(self, inputs: SumInputs) -> RoundSum:
         from fedbus.class_sums.head_sum import HeadSum
+        from fedbus.class_sums.taught_sum import TaughtSum
 
-        return HeadSum(inputs)
+        return TaughtSum(inputs) if inputs.started.config.teaches_sites else HeadSum(inputs)

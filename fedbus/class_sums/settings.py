@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.learning.label_weights import weighs_labels
 from fedbus.agents.core.rounds.protected_settings import with_one_participation
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.class_sums import CLASS_SUMS, MAX_LISTED_CLASSES
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.fits import MAX_SUMS
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
@@ -24,6 +24,8 @@ from fedbus.class_sums.taught import TaughtSums
 OPTION = f"`strategy={CLASS_SUMS}`"
 MAX_FEATURES = 2_560
 """Most inputs of a head. The time to solve it grows with their third power. BERT-base has 2,304."""
+MAX_STANDING_SUMS = 200_000_000
+"""Most values in the latest updates of all sites, which the aggregator reads for each model. They take 1.6 GB."""
 ROUNDS_ON_REQUEST = 100
 """The default of ``rounds`` if sites label their own photos."""
 _MOST_LIKE_SITES = 20
@@ -139,4 +141,14 @@ def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
             f"{MAX_FEATURES:,} features, and {MAX_SUMS:,} values in an update",
             hint="use a smaller encoder, or fewer classes",
         )
+    if config.teaches_sites and (shape.classes > MAX_LISTED_CLASSES or _all_sums(config, shape) > MAX_STANDING_SUMS):
+        raise NoLinearHeadError(
+            f"the run has {shape.classes:,} classes, and its sites would send {_all_sums(config, shape):,} values; "
+            f"the limits are {MAX_LISTED_CLASSES:,} and {MAX_STANDING_SUMS:,}",
+            hint="use fewer classes or sites, or a smaller encoder",
+        )
     return shape
+
+
+def _all_sums(config: RunConfig, shape: HeadShape) -> int:
+    return config.users * sums_in_update(config, shape)

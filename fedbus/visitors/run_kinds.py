@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from fedbus.agents.core.rounds.kinds import FurtherUsers, Population
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES, place_name
+from fedbus.agents.core.schemas.visitors import place_name
 from fedbus.visitors.further_places import FurtherPlaces
 from fedbus.visitors.settings import term_conflicts, visitor_conflicts
 
@@ -35,7 +35,6 @@ class Visitors(Population):
     takes_places = True
     keeps_coming = True
     shares_model = True
-    survived_failures = SURVIVED_FAILURES
     size_setting = "visitors.places"
     hostile_warning = "One hostile visitor can spoil each sum that it is in. Only `sources.held_out` shows that."
 

@@ -4,6 +4,10 @@ Nobody else can do a site's work, so its rounds and evaluations do not time out.
 abandons the site's task, or publishes in the site's name that there are no scores. It does so only if the other sites
 have reached the quorum, and the site's token is revoked, the site has reported a problem, or it has been away for the
 run's ``deadline_s``.
+
+If sites label their own photos, an excused site keeps its earlier sums in the model, unless it has left. Under masks,
+it cannot: the new total would lack its sums, and the difference of the two totals would show them. So a masked round
+waits for each site of the newest model that has not left.
 """
 
 from __future__ import annotations
@@ -30,6 +34,8 @@ WhyAbsent = Callable[[str, float], Problem | None]
 _AWAITED_PROBLEMS: tuple[Problem, ...] = ("undecided", "held_back")
 """The site's operator has yet to approve the study, or to release data that have changed. That can happen at any
 moment, so such a site gets as much time as one that is away."""
+_LEAVING_PROBLEMS: tuple[Problem, ...] = ("revoked", "declined", "few_photos")
+"""The site may not take part any more, does not want to, or no longer has the photos behind its earlier sums."""
 
 
 @dataclass
@@ -59,6 +65,8 @@ class Attendance:
         self._waiting_since: dict[str, float] = {}
         self._planned: RoundPlanned | None = None
         self._updates = _Awaited(0)
+        self._in_masked_total: tuple[str, ...] = ()
+        """The sites whose sums are in the newest model, if masks hide them."""
         self._scores: dict[tuple[int, str], _Awaited] = {}
         """The open evaluations by round and digest of the model, oldest first."""
         self._await_scores(0, started.base_model.sha256)
@@ -87,10 +95,15 @@ class Attendance:
                 self._updates.arrived(data.user)
             case UpdateRejected(code="refused") if self._planned and data.round == self._planned.round:
                 # The task is abandoned. The site is no longer awaited, but does not count towards the quorum.
+                # A round on request can close without it, and has to, because only the next one gives it a new task.
+                if self._config.rounds_on_request and data.attempt != EXCUSED:
+                    self._updates.arrived(data.user)
                 self._updates.sites.discard(data.user)
             case ModelPublished():
                 # Every site owes scores of each new model, even if it had no task in that round.
                 self._await_scores(data.round, data.model.sha256)
+                if data.head and self._config.protection:
+                    self._in_masked_total = data.head.sites
             case UserEvaluated() if awaited := self._scores.get((data.round, data.model)):
                 # The site has sent its scores, or was excused from them.
                 awaited.arrived(data.user)
@@ -115,6 +128,10 @@ class Attendance:
         planned = self._planned
         if planned is not None:
             for site, problem in self._excused(self._updates, planned.deadline_s, why_absent, now):
+                # A revoked site can have reported another problem before.
+                has_left = problem in _LEAVING_PROBLEMS or why_absent(site, planned.deadline_s) == "revoked"
+                if site in self._in_masked_total and not has_left:
+                    continue
                 # The code "refused" abandons the task. ``attempt`` normally identifies a client's try at the task, and
                 # here marks the event as an excuse.
                 yield UpdateRejected(
@@ -125,6 +142,7 @@ class Attendance:
                     code="refused",
                     reason=PROBLEMS[problem],
                     client=site,
+                    drops_sums=has_left and self._config.teaches_sites,
                 )
 
     def _excused(

@@ -63,4 +63,8 @@ class Sites(Population):
 
     def new_round(self, started: RunStarted, number: int) -> RoundState:
         """Return a round without a deadline, because no other client can train on a site's data."""
+        if started.config.teaches_sites:
+            from fedbus.agents.core.rounds.standing_updates import StandingRound
+
+            return StandingRound(started.run, number, started.config.quorum)
         return replace(super().new_round(started, number), waits_for_all=True)

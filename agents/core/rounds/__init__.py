@@ -12,7 +12,8 @@ The main files by subject:
 
 - Settings that conflict: ``settings``, ``protected_settings``, ``model_requirements``.
 - Opening a round: ``run_state``, ``intents``, ``user_selection``, ``task_specs``, ``stopping``.
-- Which updates count: ``update_checks``, ``router``, and ``state`` with its variant ``asynchronous``.
+- Which updates count: ``update_checks``, ``router``, and ``state`` with its variants ``asynchronous`` and
+  ``standing_updates``.
 - From updates to a model: ``aggregation``, ``round_sum``, ``server_update``, and ``partial_sums`` for several
   aggregators. ``integer_sum`` is for the kinds that solve for a model instead.
 - Secure aggregation and differential privacy: ``run_protection``, ``privacy_budget``, ``helper_rules``, ``unmasking``.

@@ -24,6 +24,7 @@ from fedbus.agents.core.rounds.round_sum import RoundSum, SumInputs
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.running_statistics import averaging_statistics
 from fedbus.agents.core.rounds.server_update import NewArray, NewModel, in_memory, server_update
+from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, code_of
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
@@ -167,6 +168,11 @@ class RoundAggregation:
         )
 
     @property
+    def earlier_objects(self) -> list[Ref]:
+        """The objects of earlier rounds that ``made`` needs: models, or the updates that still stand."""
+        return [*self.earlier_models, *self.state.standing.values()]
+
+    @property
     def earlier_models(self) -> dict[Ref, float]:
         """The earlier models that stale updates were trained from, each with the share of these updates in the mean.
 
@@ -206,7 +212,7 @@ class RoundAggregation:
             before: the bytes of the server state that the round began with, if any.
             new: creates the arrays for the result.
             sums: the bytes of ``sum.helper_sums``, which cancel the masks. Empty for a round without masks.
-            earlier: the bytes of ``earlier_models``, in the same order.
+            earlier: the bytes of ``earlier_objects``, in the same order.
 
         Raises:
             UnusableSumError: the masks do not cancel.
@@ -219,6 +225,7 @@ class RoundAggregation:
         number = round_since_origin(self._started, self.state.round)
         if isinstance(self.sum, IntegerSum):
             # These updates are exact statistics of the examples. The model is solved from them, without a step.
+            self.sum.carry_over(earlier)
             return self.sum.solve(parent, before, sums)
         accumulator = self.sum.finish(sums)
         made = server_update(
@@ -338,6 +345,7 @@ class RunAggregation:
         self._joined: dict[str, UserJoined] = {}
         self._usual_norm = 0.0
         """That of the newest ``round.closed``."""
+        self._planned_last: RoundState | None = None
 
     def round(self, number: int) -> RoundAggregation:
         """Return a round. Before its first event, it is empty."""
@@ -355,13 +363,21 @@ class RunAggregation:
             self._joined[data.user] = data
         elif isinstance(data, RoundClosed):
             self._usual_norm = data.usual_norm
-        elif isinstance(data, RoundPlanned) and self._usual_norm and data.round not in self._dropped:
-            state = self.round(data.round).state
-            if state.outlier_rule and state.planned is None:
-                state.outlier_rule = replace(state.outlier_rule, earlier=self._usual_norm)
+        elif isinstance(data, RoundPlanned) and data.round not in self._dropped:
+            self._hand_over(self.round(data.round).state)
         for number, event in self._router.deliveries(stored):
             if number not in self._dropped:
                 yield self.round(number), event
+
+    def _hand_over(self, state: RoundState) -> None:
+        """Give a round that is about to open what it needs from the earlier ones."""
+        if state.planned is not None:
+            return
+        if state.outlier_rule and self._usual_norm:
+            state.outlier_rule = replace(state.outlier_rule, earlier=self._usual_norm)
+        if self._planned_last is not None:
+            state.follow(self._planned_last)
+        self._planned_last = state
 
     def fold(self, stored: Stored) -> None:
         """Apply one event to the rounds that it belongs to."""

@@ -23,6 +23,8 @@ from fedbus.bus.schemas.values import Ref
 class IntegerSum(RoundSum, ABC):
     """The total of a round, modulo 2**64. No update has a weight, because its sums grow with its examples."""
 
+    _standing: Integers | None = None
+
     @cached_property
     def _total(self) -> NDArray[np.uint64]:
         return np.zeros(encoded_size(self._config.encoding, self._planned.values) // 8, np.uint64)
@@ -38,6 +40,12 @@ class IntegerSum(RoundSum, ABC):
         if not self.has(pending):
             self._total += np.frombuffer(data, "<u8")
             self.added[pending.sequence] = None
+
+    def carry_over(self, standing: Sequence[Buffer]) -> None:
+        """Let ``integers`` include these updates of earlier rounds. They replace those of an earlier call."""
+        self._standing = np.zeros(len(self._total), np.int64) if standing else None
+        for update in standing:
+            self._standing += np.frombuffer(update, "<i8")
 
     def _check_size(self, data: Buffer) -> None:
         if len(data) != self._total.nbytes:
@@ -68,7 +76,8 @@ class IntegerSum(RoundSum, ABC):
             UnusableSumError: a helper has added the masks of other updates, or the masks do not cancel.
         """
         if not self._is_masked:
-            return self._total.view(np.int64)
+            own = self._total.view(np.int64)
+            return own if self._standing is None else own + self._standing
         terms = terms_of(self._config)
         check_inputs_of_helpers(self._state)
         total = without_masks(self._total, helper_sums, len(terms.helpers))

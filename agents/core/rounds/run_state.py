@@ -8,6 +8,8 @@ A round has these steps:
 4. The aggregator closes the round and publishes its model, or the round fails.
 5. The model is evaluated. The dispatcher waits for that only after the last round, or if the run can stop early.
 
+It then requests the next round itself, unless the run has rounds on request.
+
 A simulated user gets a task once the labeller has labelled its examples. A real user needs no labels.
 """
 
@@ -200,7 +202,7 @@ class RunState:
 
     def _is_dropped(self, progress: RoundProgress) -> bool:
         """Return whether a round has failed, and the run goes on from the model before it."""
-        return progress.failed is not None and progress.failed.code in self._population.survived_failures
+        return progress.failed is not None and progress.failed.code in self.started.config.survived_failures
 
     def decide(self) -> Intent | None:
         """Return the next action, or None until another event arrives. The reasons to end the run come first."""
@@ -214,8 +216,10 @@ class RunState:
         progress = self.rounds.get(number)
         last = number - 1
         rounds = self.started.config.rounds
+        on_request = self.started.config.rounds_on_request
         all_have_problems = len(self._real) == len(self.users) and all(map(self._problems.get, self._real))
-        if all_have_problems:
+        # A run with rounds on request outlasts the problems of its users, once they have shown that it can work.
+        if all_have_problems and not (on_request and self._last_model):
             reasons = "; ".join(f"{user}: {self._problems[user]}" for user in self._real)
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
         if self._last_model and (end := self._learning.end_after(self.started, self._last_model)):
@@ -238,7 +242,7 @@ class RunState:
             return self._finish(last, self.stop.missed_target)
         if progress is None or progress.started is None:
             # Only an operator can request the first round.
-            return RoundStarted(run=self.run, round=number) if last >= 1 else None
+            return RoundStarted(run=self.run, round=number) if last >= 1 and not on_request else None
         return self._continue_round(number, progress)
 
     def _possible_users(self) -> Iterator[str]:
@@ -421,7 +425,10 @@ class RunState:
         free = self.users
         if self._busy is not None:
             free = tuple(user for user in self._usable_users if user not in busy)
-        wanted = math.ceil((fraction or config.fraction) * len(self.users) - _ROUNDING)
+        if fraction is None or config.rounds_on_request:
+            # A round on request asks all users, so that it also learns whose earlier updates have to leave the model.
+            fraction = config.fraction
+        wanted = math.ceil(fraction * len(self.users) - _ROUNDING)
         count = max(1, wanted - len(busy))
         if count >= len(free) and config.training.stragglers is None and self.budget.is_unlimited:
             return free

@@ -48,7 +48,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import MAX_SHORT_TEXT
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 from fedbus.data.wording import number_of
 
 ClosingReason = Literal["quorum", "all", "deadline", "period", "operator"]
@@ -123,6 +123,14 @@ class RoundState:
         They are final once the round is closed, or in a protected run once the helpers have checked their seals.
         """
         return dict(sorted(self.counted.items()))
+
+    @property
+    def standing(self) -> dict[str, Ref]:
+        """The updates of earlier rounds that are part of this round's model too, by user. Usually there are none."""
+        return {}
+
+    def follow(self, previous: RoundState) -> None:
+        """Take over what outlasts the previous round, which is over. Usually that is nothing."""
 
     def inputs_digest(self) -> str:
         """Return the digest of the accepted updates with their users and weights."""

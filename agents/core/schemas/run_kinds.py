@@ -25,7 +25,6 @@ class PopulationTraits:
         shares_model: their web pages use one of the run's models while it goes on.
         has_similar_updates: an update that is absurdly larger than the others shows a broken client.
         reports_scores: a masked update contains its user's accuracy and loss.
-        survived_failures: the codes of ``round.failed`` after which the run goes on.
     """
 
     NAME: ClassVar[str] = ""
@@ -36,7 +35,6 @@ class PopulationTraits:
     shares_model = False
     has_similar_updates = True
     reports_scores = True
-    survived_failures: frozenset[str] = frozenset()
 
     def sender_of(self, user: str, client: str) -> str:
         """Return whose examples an update has. By default, its client depends on timing and means nothing."""

@@ -15,8 +15,8 @@ MAX_PLACES = 1_000
 VISITOR_ROUNDS = 3
 """Most updates in which a page trains the same example. The privacy accounting relies on this limit."""
 SURVIVED_FAILURES = frozenset({"too_few", "unusable_sum", "helper_missing", "helper_refused", "went_back"})
-"""Codes of ``round.failed`` after which a run with visitors drops the round and goes on. Otherwise, a single hostile
-visitor could end the run, for example by spoiling a masked sum."""
+"""Codes of ``round.failed`` after which a run with visitors, or with rounds on request, drops the round and goes on.
+Otherwise, a single hostile user could end the run, for example by spoiling a masked sum."""
 NO_FORM = "the form starts runs whose data are on the server"
 """Why the dashboard's form for a new run lacks these settings."""
 

@@ -100,7 +100,7 @@ class RunContents(TaskTraits):
 
     def survives(self, code: str | None) -> bool:
         """Return whether the run goes on after a round has failed with this code."""
-        return self.places and code in SURVIVED_FAILURES
+        return (self.places or self.rounds_on_request) and code in SURVIVED_FAILURES
 
     @property
     def user_counts(self) -> bool:
@@ -142,7 +142,7 @@ def contents_of(started: RunStarted) -> RunContents:
         pace=not population.keeps_coming,
         shared_model=population.shares_model,
         interim_models=not config.learning.converges,
-        rounds_on_request=config.teaches_sites,
+        rounds_on_request=config.rounds_on_request,
         coefficients=config.fit is not None,
         study=config.is_study,
         side_by_side=config.teaches_sites,

@@ -279,8 +279,9 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       // After a round has closed, it fails only with a code: its strategy or a helper failed, or an object was lost.
       if (view.ended_at !== null && !event.data.code) break;
       Object.assign(view, { failed: true, ended: event.data.reason, ended_at: time });
-      // A single visitor can cause some failures, so a run with places goes on after those.
-      view.isDropped = view.has.places && SURVIVED_FAILURES.some((code) => code === event.data.code);
+      // A single user can cause some failures, so runs that stay open for long go on after those.
+      view.isDropped =
+        (view.has.places || view.has.rounds_on_request) && SURVIVED_FAILURES.some((code) => code === event.data.code);
       break;
     case 'fedbus.model.published':
       // The updates were combined into a new model. A round gets either one model or one failure.

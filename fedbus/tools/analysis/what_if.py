@@ -182,8 +182,7 @@ class AggregatedRound:
             raise error
         base = aggregation.require_planned().base_model
         sums = [find_object(self._objects, ref) for ref in aggregation.sum.helper_sums or ()]
-        # An asynchronous run with batch norms also needs the models from which its stale updates were trained.
-        earlier = [find_object(self._objects, ref) for ref in aggregation.earlier_models]
+        earlier = [find_object(self._objects, ref) for ref in aggregation.earlier_objects]
         made = aggregation.made(find_object(self._objects, base), self._before, sums=sums, earlier=earlier)
         if made is None:
             # All updates have the weight 0, so nothing changes.

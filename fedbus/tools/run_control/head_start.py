@@ -32,6 +32,7 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.class_sums.memory import HeadMemory, as_parameters
 from fedbus.class_sums.settings import head_shape
 from fedbus.class_sums.taught import taught_head
+from fedbus.class_sums.taught_sum import TaughtState
 from fedbus.data.tokens import open_tokenizer
 
 
@@ -71,10 +72,12 @@ async def _with_teacher_as_head(objects: Objects, started: RunStarted, shape: He
         )
     teacher = CaptionTeacher.read(await objects.get(dataset.teacher))
     teacher.check_fit(dataset.classes, shape.features)
+    state = TaughtState(dataset.classes, teacher)
     model = as_parameters(taught_head(None, teacher, dataset.classes), parameters)
     return started.model_copy(
         update={
             "base_model": await objects.put(model.tobytes(), media_type=started.base_model.media_type),
+            "server_state": await objects.put(state.to_bytes(), bucket=bucket_of_server_state(started.config)),
             "head": FirstHead(**HeadMemory.first(shape).counts.model_dump(), **shape._asdict()),
             # The teacher knows every class.
             "untrained": False,

@@ -100,7 +100,10 @@ FailureCode = Literal[
 
 
 class RoundFailed(RoundPayload):
-    """The round ended without a model. The dispatcher ends the run, but a run with visitors survives some codes."""
+    """The round ended without a model. The dispatcher ends the run, but some runs survive some codes.
+
+    These are the runs with visitors, and those whose sites label their own photos.
+    """
 
     TYPE = "round.failed"
     PUBLISHERS = (DISPATCHER, AGGREGATOR)

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.run_config.labelling import LabellingSpec
 from fedbus.agents.core.schemas.run_config.training import DEFAULT_BATCH_SIZE, Select, Steps, TrainingSpec
 from fedbus.agents.core.schemas.setting import setting
 from fedbus.agents.core.schemas.site_limits import MAX_SHARED_MIN_COUNT, MAX_SITES
-from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
+from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VisitorSpec
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Sha256, SiteName
 from fedbus.data.wording import number_of
@@ -438,6 +438,16 @@ class RunConfig(Frozen):
     def teaches_sites(self) -> bool:
         """Whether sites label their own photos with the run's teacher, and send class sums."""
         return bool(self.sites) and self.has_class_sums and self.labelling.provider == "model"
+
+    @property
+    def rounds_on_request(self) -> bool:
+        """Whether the run is idle after each round, until somebody requests the next. Each model is then a result."""
+        return self.teaches_sites
+
+    @property
+    def survived_failures(self) -> frozenset[str]:
+        """The codes of ``round.failed`` after which the run goes on from the model before."""
+        return SURVIVED_FAILURES if self.population.keeps_coming or self.rounds_on_request else frozenset()
 
     @property
     def is_study(self) -> bool:

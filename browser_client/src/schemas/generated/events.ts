@@ -165,7 +165,7 @@ export const DOUBTS = {
 };
 /** The `rounds` of a run that goes on until it is cancelled. */
 export const NO_LAST_ROUND = 1_000_000;
-/** Failures of a round that do not end a run with visitors. */
+/** Failures of a round that some runs survive. */
 export const SURVIVED_FAILURES: readonly string[] = ['helper_missing', 'helper_refused', 'too_few', 'unusable_sum',
   'went_back'];
 /** The `attempt` of the rejection that abandons the task of an absent user. */

@@ -96,7 +96,8 @@ class DispatcherReplay:
                 # With a rule for early stopping, the dispatcher requests rounds later, so even a plain request may be
                 # an operator's. ``round.planned`` is still checked.
                 is_plain = data.round > 1 and data == RoundStarted(run=data.run, round=data.round)
-                return is_plain and not self.state.started.config.has_stop_rule
+                config = self.state.started.config
+                return is_plain and not (config.has_stop_rule or config.rounds_on_request)
             case RoundFailed():
                 # The dispatcher fails only rounds that it cannot plan. Later failures are the aggregator's.
                 return data.round not in self.state.rounds or self.state.rounds[data.round].planned is None

@@ -1,0 +1,59 @@
+"""The round of a run in which each site's latest update counts until the site replaces it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from fedbus.agents.core.rounds.state import RoundState
+from fedbus.agents.core.schemas.events import UpdateRejected
+from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
+
+
+@dataclass
+class StandingRound(RoundState):
+    """Closes once every site has an update or is excused, however few updates count.
+
+    The updates that stand follow from the events, and are the stored objects of their own rounds. So keeping them takes
+    no further space, and erasing a run's updates erases them.
+
+    Attributes:
+        earlier: for each site, its latest update in the models before this round.
+        departed: the sites whose earlier update no longer counts.
+    """
+
+    waits_for_all: bool = True
+    earlier: dict[str, Ref] = field(default_factory=dict)
+    departed: set[str] = field(default_factory=set)
+
+    @property
+    def standing(self) -> dict[str, Ref]:
+        """The earlier updates that are neither replaced nor taken out."""
+        if self.helper_replies is not None:
+            # Masks cancel only within their round.
+            return {}
+        replaced = self.departed | self.counted.keys()
+        return {site: update for site, update in sorted(self.earlier.items()) if site not in replaced}
+
+    def follow(self, previous: RoundState) -> None:
+        """Take over the updates in the previous round's model. A round without a model has changed nothing."""
+        assert isinstance(previous, StandingRound)
+        if previous.failed is not None:
+            self.earlier = previous.earlier
+            return
+        self.earlier = previous.standing | {site: pending.update.update for site, pending in previous.counted.items()}
+
+    def _fold_rejection(self, rejected: UpdateRejected) -> None:
+        if rejected.drops_sums and self.open and rejected.user not in self.counted:
+            self.departed.add(rejected.user)
+        super()._fold_rejection(rejected)
+
+    def decide(self, now: datetime) -> Payload | None:
+        """Return the event to publish at ``now``, or None."""
+        if not self.open or self.planned is None:
+            return super().decide(now)
+        # The gateway excuses nobody before the quorum has come. If updates are rejected afterwards, the others still
+        # give a model, or the helpers find too few.
+        is_settled = len(self.counted) + len(self.excluded) >= self.planned.users
+        return self._close("all") if is_settled else None
