@@ -19,7 +19,7 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from importlib.metadata import Distribution, distribution
 from importlib.resources import files as package_files
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from fedbus.agents.core.client_protocol.site_wheel_info import SiteWheelInfo
 from fedbus.agents.runtime.bundled_files import PAGE
@@ -42,7 +42,9 @@ _SHIPPED = (
 )
 """Patterns for the files that may go into the wheel. It is public, and a checkout can contain users' data."""
 _VIEWER = "viewer.html"
-"""The template of the reports that a site writes. It contains the licence notices of its scripts."""
+"""The template of the reports that a site writes. It has the licence notices of its scripts and of the review page."""
+_REVIEW = "review.html"
+_RELATIVE_URL = re.compile(r"\./([\w./-]+)")
 _SHARED_FIELDS = ("License-Expression", "Keywords", "Classifier", "Project-URL", "Requires-Python")
 """The fields of the metadata that are the same as for ``fedbus``."""
 _DESCRIPTION = """This is the part of fedbus that a site or a helper needs to take part in federated learning.
@@ -101,9 +103,8 @@ def pack_site_wheel() -> SiteWheel:
     files = {f"fedbus/{name}": (package / name).read_bytes() for name in sorted(_site_files(package))}
     for name, page in manual_pages().items():
         files[f"fedbus/manual/{name}"] = page.read_bytes()
-    # A checkout may not have built its page. A site then writes no report.html, as the checkout itself.
-    if (PAGE / _VIEWER).is_file():
-        files[f"fedbus/agents/gateway/page/{_VIEWER}"] = (PAGE / _VIEWER).read_bytes()
+    for name in _page_files():
+        files[f"fedbus/agents/gateway/page/{name}"] = (PAGE / name).read_bytes()
 
     if is_checkout():
         version = _with_digest(whole.version, files)
@@ -133,6 +134,20 @@ def _site_files(package: Path) -> Iterator[str]:
             path = Path(folder, name).relative_to(package).as_posix()
             if _matches(path, _SHIPPED) and not _matches(path, SERVER_ONLY):
                 yield path
+
+
+def _page_files() -> list[str]:
+    """Return the built files of the report and of the review page, relative to ``PAGE``."""
+    # A checkout may not have built its page. A site then lacks both, as the checkout itself.
+    found = {name for name in (_VIEWER, _REVIEW) if (PAGE / name).is_file()}
+    unread = found & {_REVIEW}
+    while unread:
+        file = PurePosixPath(unread.pop())
+        urls = _RELATIVE_URL.findall((PAGE / file).read_text(encoding="utf-8"))
+        linked = {str(file.parent / url) for url in urls if (PAGE / file.parent / url).is_file()}
+        unread |= linked - found
+        found |= linked
+    return sorted(found)
 
 
 def _matches(path: str, patterns: tuple[str, ...]) -> bool:

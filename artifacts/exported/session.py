@@ -14,6 +14,7 @@ from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY, TASK_TYPE_KEY
 from fedbus.artifacts.model_specs import ModelFacts
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
+from fedbus.bus.process.server_features import with_server_note
 
 _BATCH_VALUES = 1 << 17
 _BATCH_EXAMPLES = 64
@@ -50,9 +51,8 @@ class ExportedSession:
         try:
             self.facts: ModelFacts = TypeAdapter(ModelFacts).validate_json(self.properties.get(MODEL_SPEC_KEY, ""))
         except ValidationError:
-            raise ModelExportError(
-                f"{self.name} has no metadata about its input", hint="write it with fedbus model export"
-            ) from None
+            hint = with_server_note("write it with fedbus model export")
+            raise ModelExportError(f"{self.name} has no metadata about its input", hint=hint) from None
         self.output: str = self._session.get_outputs()[0].name
         self.batch_size = int(np.clip(_BATCH_VALUES // np.prod(self.facts.input_shape), 1, _BATCH_EXAMPLES))
 

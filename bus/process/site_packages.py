@@ -29,8 +29,8 @@ SITE_PACKAGES = (
 _TABLES = ("flatbuffers", "onnx", "onnxruntime", "pandas", "protobuf", "python-calamine", "rapidfuzz", "threadpoolctl")
 SITE_EXTRAS = {
     "tables": _TABLES,
-    # Photos and texts need the same engine, and their labels can be in a table.
-    "photos": ("pillow", "pillow-heif", *_TABLES),
+    # Photos and texts need the same engine, and their labels can be in a table. The review page needs a server.
+    "photos": ("pillow", "pillow-heif", "starlette", "uvicorn", *_TABLES),
     "texts": ("tokenizers", *_TABLES),
     "parquet": ("polars", *_TABLES),
     "spss-stata-sas": ("pyreadstat", *_TABLES),

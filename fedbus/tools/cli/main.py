@@ -24,6 +24,7 @@ from fedbus.tools.cli.shared.command_groups import lazy
 from fedbus.tools.cli.shared.console import errors, escape_unprintable, print_notice
 from fedbus.tools.cli.shared.file_problems import explaining_file_problems
 
+_DATA = "data:app" if has_server_features() else "review:data_at_site"
 COMMANDS = {
     "Main commands": {
         "demo": "fedbus.tools.cli.demo.demo:demo",
@@ -38,7 +39,7 @@ COMMANDS = {
         "simulate": "fedbus.tools.cli.experiments.simulate:simulate_command",
     },
     "Data and models": {
-        "data": "fedbus.tools.cli.datasets.data:app",
+        "data": f"fedbus.tools.cli.datasets.{_DATA}",
         "artifacts": "fedbus.tools.cli.datasets.artifacts:app",
         "model": "fedbus.tools.cli.results.model:app",
         "evaluate": "fedbus.tools.cli.results.evaluate:evaluate",
@@ -110,6 +111,8 @@ OVERVIEW = {
 SITE_OVERVIEW = {
     "Commands": {
         "site": "Train on your own data, and decide about studies. Start with: fedbus site join",
+        "data": "Label a site's photos on a page: fedbus data labels review",
+        "model": "Apply a trained model to new photos, rows or texts: fedbus model predict",
         "helper": "Help to hide the updates of sites from their coordinator.",
     },
     "Options": OVERVIEW["Options"],

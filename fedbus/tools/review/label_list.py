@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import hashlib
 import re
-import shlex
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.bus.process.files import kept_aside, write_atomically
+from fedbus.bus.process.systems import shell_line
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_short_text
 from fedbus.data.wording import Note
 from fedbus.tools.review.advice import adviser_of
@@ -51,7 +51,7 @@ class LabelList:
     @property
     def review_command(self) -> str:
         """The command that serves the review page."""
-        return shlex.join(["fedbus", "data", "labels", "review", str(self.path)])
+        return shell_line(["fedbus", "data", "labels", "review", str(self.path)])
 
     def exists(self) -> bool:
         """Return whether fedbus has written this list. One of its two files is enough."""

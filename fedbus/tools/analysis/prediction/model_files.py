@@ -5,12 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 from fedbus.artifacts.exported.model_info import MODEL_INFO
+from fedbus.bus.process.server_features import has_server_features
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.tools.analysis.model_export import INFERENCE
 from fedbus.tools.analysis.prediction.examples import PredictionError
 from fedbus.tools.run_control.run_lookup import RECORDING
 
-EXPORT_AGAIN = "keep the files of an export together, or export the model again with fedbus model export"
+EXPORT_AGAIN = "keep the files of an export together"
+if has_server_features():
+    EXPORT_AGAIN += ", or export the model again with fedbus model export"
 
 
 def exported_graph(model: Path) -> Path | None:
@@ -28,7 +31,8 @@ def exported_graph(model: Path) -> Path | None:
     if is_described and (model / INFERENCE).is_file():
         return model / INFERENCE
     if is_described and not (model / RECORDING).is_file():
-        raise PredictionError(f"{model} has no {INFERENCE}", hint="export the model with --format onnx or int8")
+        hint = "export the model with --format onnx or int8" if has_server_features() else EXPORT_AGAIN
+        raise PredictionError(f"{model} has no {INFERENCE}", hint=hint)
     return None
 
 

@@ -56,7 +56,7 @@ def read_new(source: Path, graph: Path, session: ExportedSession, note: Note, *,
             return new_rows(source, graph, note, keeps_missing=model.architecture in FITS)
     raise PredictionError(
         "this model continues texts, and gives them no class",
-        hint="fedbus model export writes a README.md with a program for it",
+        hint="the README.md of its export has a program for it",
     )
 
 

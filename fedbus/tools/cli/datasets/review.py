@@ -8,12 +8,19 @@ from typing import Annotated
 
 import typer
 
+from fedbus.tools.cli.shared.command_groups import SitesPart
 from fedbus.tools.cli.shared.console import console
 
+data_at_site = typer.Typer(cls=SitesPart, help="Work on a site's data.", no_args_is_help=True)
+"""Stands for ``fedbus data`` where only sites and helpers run."""
+_labels = typer.Typer(cls=SitesPart, help="Review the labels of photos.", no_args_is_help=True)
+data_at_site.add_typer(_labels, name="labels")
 
+
+@_labels.command("review")
 def review_list(file: Annotated[Path, typer.Argument(help="The CSV file that the site's log names.")]) -> None:
     """Label photos on a page. If the site is running, print the address of its page."""
-    from fedbus.tools.cli.shared.interruption import until_interrupted
+    from fedbus.bus.process.tasks import until_signal
     from fedbus.tools.review.label_list import LabelList
     from fedbus.tools.review.server import review_page, served_address
 
@@ -29,7 +36,7 @@ def review_list(file: Annotated[Path, typer.Argument(help="The CSV file that the
             _say("Each label that you correct or confirm is saved at once. Press Ctrl-C when you are done.")
             await asyncio.Event().wait()
 
-    asyncio.run(until_interrupted(serve()))
+    asyncio.run(until_signal(serve()))
     console.print()
     with labels.opened() as store:
         if store.run().is_at_site:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from collections import Counter
 from collections.abc import Iterator
@@ -13,33 +12,26 @@ from typing import IO, Annotated
 import typer
 
 from fedbus.agents.core.views.best import name_of
-from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.exported.session import ExportedSession
-from fedbus.bus.errors import BrokerUnavailableError
 from fedbus.bus.process.outputs import Output
+from fedbus.bus.process.server_features import has_server_features
 from fedbus.bus.process.temporary_folders import temporary_folder
-from fedbus.bus.recording.files import is_recording_name
 from fedbus.data.csv_text import csv_text
 from fedbus.data.file_access import SHOWN_PATH
 from fedbus.data.formats.table_files import TABLE_ENDINGS
 from fedbus.data.wording import first_of, number_of, quoted, short
-from fedbus.tools.analysis.model_export import INFERENCE, write_model
 from fedbus.tools.analysis.prediction import predictions
 from fedbus.tools.analysis.prediction.examples import NewExamples, PredictionError
 from fedbus.tools.analysis.prediction.model_files import exported_graph
-from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.tools.cli.shared.console import errors, print_notice, print_progress
-from fedbus.tools.cli.shared.progress_bar import busy_with, progress_bar
-from fedbus.tools.cli.shared.run_source import opened_run, prepared_beside
+from fedbus.tools.cli.shared.progress_bar import progress_bar
 from fedbus.tools.cli.shared.token_options import for_researchers
-from fedbus.tools.run_control.pretrained_artifacts import all_pretrained
 
 MOST_NAMED_ROWS = 20
 """Most rows without a prediction that are named. The CSV file shows all of them, by their empty cells."""
 _SHOWN_CLASSES = 8
 _PREDICTIONS = Output("predictions")
-_MODEL_HINT = "first name the model: the folder of a demo or an export, a recording, or a run on a running broker"
 
 
 @for_researchers
@@ -94,30 +86,13 @@ def _checked(out: Path | None) -> Path | None:
 
 def _graph_of_run(run: str, folder: Path) -> Path:
     """Export the result of a run that has no exported model, and return the ONNX file."""
-    path = Path(run)
-    problem = f"{run} has no exported model" if path.exists() else f"there is no file or folder {run}"
-    is_name_of_run = path.name == run
-    has_recording = any(map(is_recording_name, (path, *path.glob("*"))))
-    if not is_name_of_run and not has_recording:
-        raise PredictionError(problem, hint=_MODEL_HINT)
-    try:
-        asyncio.run(_export_result(run, folder))
-    except BrokerUnavailableError as error:
-        raise PredictionError(f"{problem}, and {error.message}", hint=_MODEL_HINT) from None
-    return folder / INFERENCE
+    problem = f"{run} has no exported model" if Path(run).exists() else f"there is no file or folder {run}"
+    if not has_server_features():
+        raise PredictionError(problem, hint="first name the folder of the model, which the site's log states")
+    # Imported here, because sites lack the packages for a broker.
+    from fedbus.tools.cli.results.run_graph import graph_of_run
 
-
-async def _export_result(run: str, folder: Path) -> None:
-    async with opened_run(run, command="model") as source:
-        artifacts = (DEFAULT_ARTIFACTS, *prepared_beside(run), *all_pretrained())
-        with busy_with(f"loading the model of {run}"):
-            async with fetched_model(source.bus, source.started, None, artifacts=artifacts) as model:
-                if model.main_format != ExportFormat.ONNX:
-                    raise PredictionError(
-                        f"only the code that has trained {model.run} can run its model",
-                        hint=f"fedbus model export {run} -o model writes the weights for it",
-                    )
-                await asyncio.to_thread(write_model, model, folder, (ExportFormat.ONNX,))
+    return graph_of_run(run, folder, problem)
 
 
 def _describe(session: ExportedSession) -> str:

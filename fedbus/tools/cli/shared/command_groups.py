@@ -31,7 +31,11 @@ from fedbus.tools.cli.shared.help_screens import first_sentence, option_row, pri
 from fedbus.tools.cli.shared.token_options import added_options, applied_options
 
 SITE_MODULES = frozenset(
-    f"fedbus.tools.cli.sites.{name}" for name in ("helper", "site", "site_audit", "site_join", "site_studies")
+    {
+        *(f"fedbus.tools.cli.sites.{name}" for name in ("helper", "site", "site_audit", "site_join", "site_studies")),
+        *(f"fedbus.tools.cli.results.{name}" for name in ("model", "predict")),
+        "fedbus.tools.cli.datasets.review",
+    }
 )
 """The modules with the commands of sites and helpers. All others need ``has_server_features``."""
 _available_options: ContextVar[frozenset[str]] = ContextVar("available_options", default=frozenset())
@@ -104,6 +108,14 @@ class FedbusGroup(TyperGroup):
                 sections.setdefault(heading, []).append((name, first_sentence(command.help or "")))
         options = {"Options": [option_row(option, ctx) for option in self.params]} if self.params else {}
         print_help(self, ctx, sections | options)
+
+
+class SitesPart(FedbusGroup):
+    """The part of a group that sites have. Any other command is refused for lack of the whole fedbus."""
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        """Return the command, or a stand-in for it."""
+        return super().get_command(ctx, cmd_name) or _refusing_command(cmd_name)
 
 
 class FedbusCommand(TyperCommand):

@@ -18,12 +18,16 @@ CLI = "fedbus.tools.cli"
 COMMANDS = [
     f"{CLI}.main",
     *(f"{CLI}.sites.{name}" for name in ("site", "site_join", "site_start", "site_studies", "site_audit", "helper")),
+    f"{CLI}.results.model",
+    f"{CLI}.datasets.review",
 ]
+PREDICT = f"{CLI}.results.predict"
 FOUND_AT_RUN_TIME = ("fedbus.agents.core.learning.task_types", "fedbus.agents.runtime.engines")
 """Packages whose modules are imported without an import statement."""
 EXCUSED = {
     # Only the coordinator gets there.
     f"{CLI}.sites.site_audit": {f"{CLI}.server.audit_trail"},
+    PREDICT: {f"{CLI}.results.run_graph"},
     "fedbus.statistics.fits.effects": {"scipy"},
     "fedbus.statistics.studies.results.inference": {"scipy"},
     "fedbus.data.tokens": {"fedbus.data.hub_cache", "huggingface_hub", "transformers"},
@@ -57,7 +61,7 @@ def imports_of_sites() -> Iterator[tuple[str, set[str]]]:
     graph = grimp.build_graph(
         "fedbus", include_external_packages=True, exclude_type_checking_imports=True, cache_dir=None
     )
-    waiting = set(COMMANDS).union(*map(graph.find_children, FOUND_AT_RUN_TIME))
+    waiting = {*COMMANDS, PREDICT}.union(*map(graph.find_children, FOUND_AT_RUN_TIME))
     # The check for misspelt variables imports all settings that are installed.
     waiting.update(filter(is_available, (settings.__module__ for settings in settings_classes())))
     reached = set()
@@ -82,7 +86,10 @@ def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
     [
         ([*COMMANDS, "fedbus.tools.sites.released_data"], None),
         (
-            [f"fedbus.tools.sites.{name}" for name in ("head_learner", "private.learner", "private.summary")],
+            [
+                PREDICT,
+                *(f"fedbus.tools.sites.{name}" for name in ("head_learner", "private.learner", "private.summary")),
+            ],
             "tables",
         ),
     ],
