@@ -168,7 +168,7 @@ bench-peers: setup-dev  ## Race fedbus against Flower and pfl-research on the sa
 	@$(PY) -m benchmarks.peers $(ARGS)
 
 chaos: setup-dev  ## Kill, stop and cut off every part at every crash point; prints what was survived.
-	@$(PY) -m pytest tests/chaos tests/broker/cluster tests/broker/test_edge_site.py tests/commands/test_cluster.py \
+	@$(PY) -m pytest tests/chaos tests/broker/cluster tests/commands/test_cluster.py \
 		$(call workers,4) --dist load $(ARGS)
 
 fuzz: $(VENV)/installed-fuzz  ## Give every parser of foreign input its share of a million inputs; non-zero if one breaks.

@@ -310,8 +310,8 @@ class Bus:
 
         Args:
             durable: name of the consumer, which is created if it does not exist. On a broker with a login for each
-                role, agents may only use the names of their role, and edge sites any other. The login ``reader`` may
-                pass any name, and gets the numbered consumer that stands for it.
+                role, agents may only use the names of their role. The login ``reader`` may pass any name, and gets
+                the numbered consumer that stands for it.
             filter: one or several NATS subjects, with wildcards.
             ack_wait_s: seconds after which an event without acknowledgement is delivered again.
             max_deliver: how often an event is delivered at most; -1 for no limit.

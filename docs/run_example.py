@@ -37,7 +37,6 @@ LASTING = {
     "fedbus agent": "ready",
     "fedbus client": "connected to",
     "fedbus site join": "is connected",
-    "fedbus site up": "joined the hub",
 }
 """Commands that run until they are stopped, and the output that shows that they are ready."""
 _BLOCK = re.compile(r"(?:^<!-- not run: ([^\n]+) -->\n+)?^```(python|sh|toml)\n(.*?)^```$", re.MULTILINE | re.DOTALL)

@@ -122,7 +122,7 @@ class RunSettings(TypedDict, total=False):
     """The largest usual norm of the run that this one continues, divided by its learning rate."""
     sources: SourcesSettings
     """Files with the data and the model. Default: artifacts=None data=None model=None held_out=None
-    partition='in-order' sites=() like=None plan=None code=None initial=None python=None classes=() trusted=None."""
+    partition='in-order' like=None plan=None code=None initial=None python=None classes=() trusted=None."""
     masked: bool
     """Secure aggregation: the server gets only the sum of the updates. Short for --protect --noise 0 --min-users 3 with
     the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum."""
@@ -436,8 +436,6 @@ class SourcesSettings(TypedDict, total=False):
     partition: str
     """How examples are distributed: in-order, iid (at random), by-user (to their owners), dirichlet:ALPHA or
     shards:COUNT (users get different classes), or another scheme of fedbus data partition. Default: in-order."""
-    sites: Sequence[str | PathLike[str]]
-    """Add the users of these edge sites. For invited sites, use --sites."""
     like: str | PathLike[str] | None
     """Schema of the data of sites or visitors. fedbus site schema writes one."""
     plan: str | PathLike[str] | None

@@ -104,7 +104,7 @@ def simulate(
     Raises:
         RunFileError: A setting does not exist or has an invalid value.
         RunFailedError: The run failed. Its attribute ``run`` has what was simulated.
-        SimulationRefusedError: The run cannot be labelled, or has users at edge sites.
+        SimulationRefusedError: The run cannot be labelled.
         FedbusError: Data or model are missing or damaged, or they do not fit each other.
     """
 

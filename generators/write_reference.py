@@ -60,7 +60,7 @@ LIVE = "## Live events\n\nPublished to current subscribers and not stored."
 OBJECTS = """## Objects
 
 A [Ref](#ref) gives the `name` of an object in the JetStream object store `bucket`, which
-[only some logins may read](../operate/security.md#what-each-login-reads). A bucket `site-NAME` stays at an edge.
+[only some logins may read](../operate/security.md#what-each-login-reads).
 Compare the SHA-256 of what you read with the reference.
 
 Two kinds of reference name `objects` although their object is elsewhere: a dataset's `held_out` and `trusted`, which

@@ -44,14 +44,13 @@ from fedbus.agents.labeller.providers import (
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.labeller.true_labels import WithTrueLabels
 from fedbus.agents.runtime.heartbeats import SEEN, UNUSABLE, in_heartbeats, is_delayed, report_delay, report_silence
-from fedbus.agents.runtime.location import TRUTH_FILE, Location
 from fedbus.agents.runtime.metric_values import age_s
 from fedbus.agents.runtime.start_position import find_start_position
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
-from fedbus.bus.interface import CaughtUp, EventBus
+from fedbus.bus.interface import CaughtUp, EventBus, get_large
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import background, gather_or_cancel, run_until
 from fedbus.bus.schemas.envelope import Event, Stored
@@ -76,10 +75,9 @@ log = logging.getLogger(__name__)
 class Labeller:
     """Read the dataset of a run, get the labels from a provider, and publish them."""
 
-    def __init__(self, bus: EventBus, settings: LabellerSettings, location: Location | None = None) -> None:
+    def __init__(self, bus: EventBus, settings: LabellerSettings) -> None:
         self._bus = bus
         self._settings = settings
-        self._location = location or Location()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """A lock for each run, held while this labeller works on the run.
 
@@ -90,7 +88,7 @@ class Labeller:
         # The number of deliveries is unlimited, so that a run gets its labels even if the API is down for hours.
         async with (
             bus.pull(
-                self._location.consumer("labeller"),
+                "labeller",
                 events_of_type("run.started"),
                 ack_wait_s=ACK_WAIT_S,
                 max_ack_pending=RUNS_AT_ONCE,
@@ -197,25 +195,19 @@ class Labeller:
             await run_until(is_useless, work)
 
     async def _label_remaining(self, started: RunStarted, done: set[str], cause: Event, *, helps: bool) -> None:
-        """Label and publish this location's users who are not in ``done``, in groups, until the run ends."""
+        """Label and publish the users who are not in ``done``, in groups, until the run ends."""
         try:
             dataset = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset))
         except ObjectMissingError as error:
             raise LabellingError(f"the run's dataset: {error.message}") from None
         except ValidationError as error:
             raise LabellingError(f"the run's dataset object is malformed: {describe_error(error)}") from None
-        # An edge has its own labeller. Each labeller takes the users whose examples are at its own location.
-        own_users = tuple(user for user in dataset.users if self._location.has(user.shard))
-        waiting = [user for user in own_users if user.user not in done]
+        waiting = [user for user in dataset.users if user.user not in done]
         if not waiting:
             return
-        for user in waiting:
-            # At an edge site, fail before any labelling if a file of examples is missing.
-            self._location.check(user.examples)
         async with self._provider(started, dataset) as provider:
             await provider.check_cost(waiting)
-            own = dataset.model_copy(update={"users": own_users})
-            labeller = await WithTrueLabels.measured(provider, started.config, own, self._bus.objects)
+            labeller = await WithTrueLabels.measured(provider, started.config, dataset, self._bus.objects)
             described = replace(provider, notice=labeller.notice)
             if helps:
                 # The other labeller takes the users in order. A random order avoids labelling the same ones.
@@ -293,17 +285,13 @@ class Labeller:
         return class_descriptions(manifest)
 
     async def _truth(self, dataset: RunDataset) -> bytes:
-        """Return the file with the true labels of this location's users."""
-        if self._location.edge:
-            # The true labels of an edge site's users are in a file that stays there.
-            with contextlib.suppress(FileNotFoundError):
-                return await asyncio.to_thread((self._location.folder / TRUTH_FILE).read_bytes)
-        elif dataset.truth is not None:
+        """Return the file with the true labels of the users."""
+        if dataset.truth is not None:
             return await self._bus.objects.get(dataset.truth)
         raise TruthMissingError("the run's dataset has no true labels", hint="choose another labeller for it")
 
     async def _images(self, shard: Ref) -> NDArray[np.uint8]:
-        images, _ = decode_examples(await self._location.examples(self._bus, shard))
+        images, _ = decode_examples(await get_large(self._bus.objects, shard))
         if len(images) > MAX_EXAMPLES_PER_USER:
             raise LabellingError(
                 f"a user has {len(images)} images, more than {MAX_EXAMPLES_PER_USER} (object {shard.sha256})"
@@ -356,7 +344,7 @@ async def serve(bus: Bus, stop: asyncio.Event) -> None:
     settings = LabellerSettings()
     unusable = unusable_providers(settings)
     with in_heartbeats(UNUSABLE, lambda: unusable):
-        await Labeller(bus, settings, Location.here()).serve(bus, stop)
+        await Labeller(bus, settings).serve(bus, stop)
 
 
 @contextlib.asynccontextmanager

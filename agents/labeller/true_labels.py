@@ -28,7 +28,7 @@ _SAMPLE = 500
 class WithTrueLabels:
     """Gives the final labels of a run's users. Create it with ``measured``.
 
-    The users of earlier versions and of edges have no ``photos``. They keep the provider's labels as they are.
+    The users of earlier versions have no ``photos``. They keep the provider's labels as they are.
     """
 
     def __init__(self, provider: Provider, config: RunConfig, classes: int, photos: dict[str, UserPhotos]) -> None:

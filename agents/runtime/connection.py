@@ -17,7 +17,6 @@ from urllib.parse import urlsplit
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedbus.agents.core.schemas import events  # noqa: F401 - they declare the roles that get passwords
-from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, DEFAULT_URL, BusSettings
 from fedbus.bus.broker.store_format import STORE_FORMAT
@@ -26,7 +25,7 @@ from fedbus.bus.process.folder_format import read_format
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.outputs import Output
 from fedbus.bus.process.private import private_folder
-from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR, READER
+from fedbus.bus.schemas.payload import GATEWAY, OPERATOR, READER
 from fedbus.bus.schemas.tokens import operators_token, own_helpers_token
 
 DEFAULT_STORE = Path(".fedbus")
@@ -69,7 +68,6 @@ class InstanceInfo(BaseModel):
     )
     gateway_url: str = ""
     join_token: str = ""
-    hub: str = Field(default="", description="URL, with login, at which brokers of edge sites connect to this one")
 
     @property
     def helper_token(self) -> str:
@@ -77,12 +75,7 @@ class InstanceInfo(BaseModel):
         return own_helpers_token(self.passwords[GATEWAY]) if GATEWAY in self.passwords else ""
 
     def env(self, role: str | None = None) -> dict[str, str]:
-        """Return the environment variables for an agent of this role, or without a role for a client.
-
-        An edge gets only the address of the main broker, if ``hub`` is set.
-        """
-        if role == EDGE and self.hub:
-            return {variable(SiteSettings, "hub"): self.hub}
+        """Return the environment variables for an agent of this role, or without a role for a client."""
         values = {
             "NATS_URL": self.nats_url if role else "",
             "NATS_USER": role if role in self.passwords else "",

@@ -331,7 +331,7 @@ class _Check:
         return planned is not None and planned.round > data.round + KEPT_ROUNDS
 
     async def _count_examples(self, shard: Ref) -> int | None:
-        """Return the number of examples in a shard, or None if it cannot be read, as when it stays at an edge."""
+        """Return the number of examples in a shard, or None if it cannot be read."""
         objects = self._history.objects
         try:
             if not isinstance(objects, _ReadsRanges):

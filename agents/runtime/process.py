@@ -35,7 +35,6 @@ from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, background, set_by_signals
 from fedbus.bus.process.temporary_folders import remove_left_behind
 from fedbus.bus.process.throttled_log import ThrottledLog
-from fedbus.bus.schemas.payload import EDGE
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 Body = Callable[[Bus, asyncio.Event], Awaitable[None]]
@@ -58,12 +57,6 @@ log = logging.getLogger(__name__)
 def own_id() -> str:
     """Return the id of this process in heartbeats. The process id alone is not unique across containers."""
     return f"{os.getpid()}-{secrets.token_hex(3)}"
-
-
-def edge_of(agent: str) -> str:
-    """Return the name of an edge site from the id of one of its agents, which is "<name>-<own_id>" in heartbeats."""
-    # `own_id` has two parts, and the name of an edge may contain hyphens.
-    return agent.rsplit("-", 2)[0]
 
 
 def main(role: str, body: Body) -> None:
@@ -184,13 +177,6 @@ async def _serve_metrics(role: str) -> AsyncIterator[Callable[[Bus], None]]:
 async def sending_heartbeats(bus: Bus, role: str, *, own: str = "") -> AsyncIterator[None]:
     """Publish this process's status every ``HEARTBEAT_S`` seconds, and a last one if an error ends the block."""
     process = own_id()
-    if bus.connection.user == EDGE:
-        # Imported here, because most agents do not need it.
-        from fedbus.agents.runtime.location import Location
-
-        # All agents of an edge site share the login ``EDGE``, and the broker accepts no other role in their heartbeats.
-        role = EDGE
-        process = f"{Location.here().edge}-{process}"
     started = time.monotonic()
 
     async def send(**further: str) -> None:

@@ -81,16 +81,7 @@ class SiteSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix="FEDBUS_SITE_", env_ignore_empty=True, frozen=True, extra="ignore")
 
-    folder: Path | None = Field(
-        default=None,
-        description="edge sites: folder written by `fedbus site prepare`. The agent then works only for this site",
-    )
     token: SecretStr | None = Field(default=None, description="token for `fedbus site join`, in place of `--token`")
-    hub: SecretStr | None = Field(
-        default=None,
-        description="for an edge site, the address of the hub's broker with the login of sites; "
-        "several of one cluster are separated by commas",
-    )
 
 
 def variable(settings: type[BaseSettings], field: str) -> str:

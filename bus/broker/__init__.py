@@ -10,5 +10,5 @@ Start with ``connection``, whose ``BrokerConnection.persist`` repeats a request 
 - Faster than single requests: ``pipelining``, and ``direct_get`` with its ``inboxes``.
 - Streams: ``topology``, ``stream_setup``, ``store_format``, ``stream_contents`` and ``erasure``.
 - Access: ``permissions``, ``login_checks``, ``reader_consumers``, ``tokens`` and ``audit``.
-- Embedded servers: ``server``, ``cluster``, ``leaf`` and ``full_disk``.
+- Embedded servers: ``server``, ``cluster`` and ``full_disk``.
 """

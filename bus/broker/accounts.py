@@ -13,7 +13,6 @@ import secrets
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
-from fedbus.bus.broker.leaf import map_to_hub_domain
 from fedbus.bus.broker.permissions import (
     CREATE_EVENT_STREAM,
     denied_subjects,
@@ -23,7 +22,7 @@ from fedbus.bus.broker.permissions import (
 )
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.schemas.audit import AUDIT_STREAM
-from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR, roles
+from fedbus.bus.schemas.payload import GATEWAY, OPERATOR, roles
 from fedbus.bus.schemas.subjects import covers
 
 STREAM_ACCOUNT = "FEDBUS"
@@ -41,7 +40,7 @@ _Block = dict[str, object]
 
 def new_passwords(kept: Mapping[str, str] | None = None) -> dict[str, str]:
     """Return a password for each role: the one in ``kept``, or else a new random one."""
-    return {**{role: secrets.token_urlsafe(24) for role in roles()}, **(kept or {})}
+    return {role: (kept or {}).get(role) or secrets.token_urlsafe(24) for role in roles()}
 
 
 def has_global_streams(store: Path) -> bool:
@@ -73,7 +72,7 @@ def single_account(passwords: Mapping[str, str]) -> str:
 
 
 def authorization(passwords: Mapping[str, str]) -> str:
-    """Return an ``authorization`` block with a user for each role. It is enough for a broker without streams."""
+    """Return an ``authorization`` block with a user for each role."""
     return _config({"authorization": {"users": [_user(role, passwords) for role in roles()]}})
 
 
@@ -138,7 +137,7 @@ def _requests_of(role: str) -> list[str]:
 def _live_imports(role: str, names: Mapping[str, str]) -> list[_Block]:
     """Return the live messages that a role takes from their publishers' accounts."""
     # nats-server refuses two accounts that import a subject from each other. The earlier role in this order gets it.
-    order = sorted(names, key=lambda name: name == EDGE)
+    order = list(names)
     readable = readable_subjects(role)
     own = live_subjects_of(role)
     imports: list[_Block] = []
@@ -152,7 +151,8 @@ def _live_imports(role: str, names: Mapping[str, str]) -> list[_Block]:
 
 def _hidden_audit_trail() -> dict[str, str]:
     """Return mappings with which the audit trail does not exist. The state of a stream lists its subjects."""
-    return {subject: f"{subject}_HIDDEN" for subject in map_to_hub_domain([f"$JS.API.STREAM.INFO.{AUDIT_STREAM}"])}
+    subject = f"$JS.API.STREAM.INFO.{AUDIT_STREAM}"
+    return {subject: f"{subject}_HIDDEN"}
 
 
 def _inboxes(role: str) -> str:

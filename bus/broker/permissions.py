@@ -6,14 +6,13 @@ its requests on subjects below ``$JS.API``, so the permission to publish on such
 that request.
 
 - An agent may publish only the messages whose classes name its role (``fedbus.bus.schemas.payload``), and dead letters
-  only for malformed messages and for events of its own consumer. Edge sites may publish them for any consumer.
+  only for malformed messages and for events of its own consumer.
 - Every role may read events. ``fedbus.bus.schemas.buckets`` says who may read and put objects. Writers can share a
   bucket: stored chunks cannot be overwritten, and fedbus checks the digest of what it reads.
-- Only a role may use the durable consumer with its name, and its ``numbered_consumers``. Edge sites and the operator
-  may use all other names. Agents may create and pull from those too, because ``Bus.follow`` needs random names.
+- Only a role may use the durable consumer with its name, and its ``numbered_consumers``. The operator may use all
+  other names. Agents may create and pull from those too, because ``Bus.follow`` needs random names.
 - Only ``cli``, the operator, may create or change streams and request retries of dead letters.
-- The operator and edge sites may record for any consumer that it handled a dead letter. Other roles may do so only for
-  their own consumer.
+- The operator may record for any consumer that it handled a dead letter. Other roles may do so only for their own.
 - Only the operator reads the audit trail. A gateway adds to it only what it has served or refused.
 - Only ``gc`` and the operator may delete objects, and only the operator may erase events and dead letters. No role may
   request that a stream or any other message is deleted.
@@ -26,12 +25,10 @@ Permissions alone do not stop a hostile login. ``accounts`` adds what is needed 
 
 from __future__ import annotations
 
-from fedbus.bus.broker.leaf import map_to_hub_domain
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, GATEWAY_ACTIONS, audit_filter
 from fedbus.bus.schemas.buckets import BUCKETS, EVENT_KEY_SUBJECT, BucketRights, stream_of
 from fedbus.bus.schemas.payload import (
-    EDGE,
     EVERY_ROLE,
     GATEWAY,
     GC,
@@ -50,7 +47,6 @@ from fedbus.bus.schemas.subjects import (
     DLQ_STREAM,
     EVENT_STREAM,
     EVENTS,
-    LINK_SUBJECT,
     TOKEN_STREAM,
     dlq_filter,
     filter_of,
@@ -59,8 +55,7 @@ from fedbus.bus.schemas.subjects import (
 
 READER_CONSUMERS = 32
 AGENT_CONSUMERS = 4
-"""Numbered consumers of ``reader``, and of each agent's role. Every name lengthens the other roles' denied subjects,
-which a hub sends to its edges in one line of the protocol."""
+"""Numbered consumers of ``reader``, and of each agent's role. Every name lengthens the other roles' denied subjects."""
 _API = "$JS.API"
 
 
@@ -147,14 +142,12 @@ _OPERATOR_SUBJECTS = (
 
 def writable_subjects(role: str) -> list[str]:
     """Return the subjects, with wildcards, that ``role`` may publish on, except those in ``denied_subjects``."""
-    subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_own_consumers(role)]
+    subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_STOCK_READING, *_own_consumers(role)]
     subjects += [*_message_requests(EVENT_STREAM), *_message_requests(DLQ_STREAM)]
     for bucket in BUCKETS:
         subjects += _bucket_requests(role, bucket)
     if role != READER:
         subjects += _FOLLOWING
-    if role != EDGE:
-        subjects += _STOCK_READING
     if role in (GATEWAY, OPERATOR):
         subjects += _message_requests(TOKEN_STREAM)
     if role == GATEWAY:
@@ -163,10 +156,7 @@ def writable_subjects(role: str) -> list[str]:
         subjects += _OPERATOR_SUBJECTS
     if role in (GC, OPERATOR):
         subjects.append(ALL_DELETIONS)
-    # An edge reaches the hub's JetStream under another prefix, so it needs each API subject in both forms.
-    # ``LINK_SUBJECT`` is a workaround: the hub asks an edge's broker for events only if one of the allowed subjects has
-    # a literal second token. ``denied_subjects`` lists it too, so that nothing can be published on it.
-    return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == EDGE else subjects
+    return subjects
 
 
 def denied_subjects(role: str) -> list[str]:
@@ -182,16 +172,15 @@ def denied_subjects(role: str) -> list[str]:
     for other in other_roles:
         for name in (other, *numbered_consumers(other)):
             subjects += [*_consumer_requests("*", name), *_in_both_forms("ACK", f"*.{name}.>")]
-    return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == EDGE else subjects
+    return subjects
 
 
 def numbered_consumers(role: str) -> list[str]:
     """Return the names of the durable consumers that ``role`` owns besides the one with its own name.
 
-    The list is fixed, because a permission matches whole tokens, and cannot cover all names with one beginning. The
-    underscore keeps them apart from the consumers of edges, such as ``labeller-1`` of an edge named 1.
+    The list is fixed, because a permission matches whole tokens, and cannot cover all names with one beginning.
     """
-    if role in (OPERATOR, EDGE, GC):
+    if role in (OPERATOR, GC):
         return []
     count = READER_CONSUMERS if role == READER else AGENT_CONSUMERS
     return [f"{role}_{number}" for number in range(1, count + 1)]
@@ -211,11 +200,10 @@ def _bucket_requests(role: str, bucket: BucketRights) -> list[str]:
         return []
     stream = stream_of(bucket.name)
     subjects = _message_requests(stream)
-    if role != EDGE:
-        # Stock clients get an object through a temporary consumer. Only the operator may list their random names.
-        subjects += [f"{_API}.CONSUMER.CREATE.{stream}", f"{_API}.CONSUMER.CREATE.{stream}.>"]
-        # Without replies to flow control, a download stalls after a few megabytes.
-        subjects += [f"{_API}.CONSUMER.DELETE.{stream}.*", *_flow_control(stream, "*")]
+    # Stock clients get an object through a temporary consumer. Only the operator may list their random names.
+    subjects += [f"{_API}.CONSUMER.CREATE.{stream}", f"{_API}.CONSUMER.CREATE.{stream}.>"]
+    # Without replies to flow control, a download stalls after a few megabytes.
+    subjects += [f"{_API}.CONSUMER.DELETE.{stream}.*", *_flow_control(stream, "*")]
     if bucket.may_write(role):
         # New metadata of an object does not replace older metadata. fedbus uses the one that matches the bytes.
         subjects += [f"$O.{bucket.name}.C.{role}.>", f"$O.{bucket.name}.M.>"]
@@ -244,21 +232,12 @@ def _own_messages(role: str, kind: type[BusMessage] = BusMessage) -> list[str]:
 
 
 def _own_consumers(role: str) -> list[str]:
-    """Return the subjects with which a role's workers share events, write dead letters and handle retries.
-
-    The consumers of edge sites have names that the broker's config cannot list, so the subjects for edges have a
-    wildcard in place of the name. ``denied_subjects`` excludes the consumers of other roles.
-    """
-    names = ["*"] if role == EDGE else [role, *numbered_consumers(role)]
+    """Return the subjects with which a role's workers share events, write dead letters and handle retries."""
     subjects = []
-    for name in names:
+    for name in (role, *numbered_consumers(role)):
         for stream in (EVENT_STREAM, DLQ_STREAM):
             subjects += [f"{_API}.CONSUMER.INFO.{stream}.{name}", *_acknowledgements(stream, name)]
-            if role == EDGE:
-                # With a wildcard, allow no more than fedbus's own workers need.
-                subjects += [f"{_API}.CONSUMER.{verb}.{stream}.*" for verb in ("DURABLE.CREATE", "MSG.NEXT")]
-            else:
-                subjects += [*_consumer_requests(stream, name), *_flow_control(stream, name)]
+            subjects += [*_consumer_requests(stream, name), *_flow_control(stream, name)]
         # These record that the consumer has given up on an event, and that it has handled one after a retry.
         subjects += [dlq_filter("given_up", name), dlq_filter("handled", name)]
     return subjects

@@ -13,17 +13,16 @@ import secrets
 import shutil
 import signal
 import sys
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
 from pydantic import SecretStr
 
-from fedbus.bus.broker.accounts import authorization, has_global_streams, separate_accounts, single_account
+from fedbus.bus.broker.accounts import has_global_streams, separate_accounts, single_account
 from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.full_disk import storage_limit, until_restart_helps
-from fedbus.bus.broker.leaf import DOMAIN, edge_config, hub_config
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import ServerStartError, StoreLockedError
 from fedbus.bus.process.children import die_with_parent
@@ -208,8 +207,6 @@ async def embedded_server(
     host: str = "127.0.0.1",
     passwords: Mapping[str, str] | None = None,
     member: Member | None = None,
-    edges: tuple[str, int] | None = None,
-    hubs: Sequence[str] = (),
 ) -> AsyncIterator[EmbeddedServer]:
     """Run a broker until the end of the block. On Linux, it also ends if this process is killed.
 
@@ -222,9 +219,6 @@ async def embedded_server(
         passwords: a password for each role. Each role then has its own account (``fedbus.bus.broker.accounts``),
             and there is no token.
         member: cluster settings (``fedbus.bus.broker.cluster``).
-        edges: address and port at which the brokers of edge sites connect to this one.
-        hubs: addresses of a hub's brokers. This broker then belongs to an edge site, and stores nothing
-            (``fedbus.bus.broker.leaf``).
 
     Raises:
         StoreLockedError, OutputTakenError: as ``locked_store``.
@@ -243,25 +237,16 @@ async def embedded_server(
         if not passwords:
             # JSON strings are also valid in nats-server's config format.
             blocks = f"authorization {{ token: {json.dumps(token)} }}\n"
-        elif hubs:
-            blocks = authorization(passwords)
         elif member and any(map(has_global_streams, member.all_stores(store))):
             blocks = single_account(passwords)
         else:
             blocks = separate_accounts(passwords)
         if member:
             blocks += member.config(host)
-        if edges:
-            blocks += hub_config(*edges)
-        name = "fedbus"
-        if member:
-            name = member.name
-        elif hubs:
-            name = f"site-{secrets.token_hex(4)}"
+        name = member.name if member else "fedbus"
 
         def write_config(port: int) -> Path:
-            storage = edge_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if edges else "")
-            return _write_config(store, host, port, blocks + storage, name)
+            return _write_config(store, host, port, blocks + _jetstream_config(store), name)
 
         broker = _BrokerProcess(store, lock, port, write_config)
         await broker.start()
@@ -351,12 +336,10 @@ logfile_max_num: 2
     return config
 
 
-def _jetstream_config(store: Path, *, domain: str) -> str:
+def _jetstream_config(store: Path) -> str:
     block: dict[str, str | int] = {"store_dir": str(store.resolve()), "sync_interval": "always"}
     if (limit := storage_limit(store)) is not None:
         block["max_file_store"] = limit
-    if domain:
-        block["domain"] = domain
     return f"jetstream: {_with_paths(block)}\n"
 
 

@@ -14,7 +14,7 @@ from typing import Any
 from fedbus.bus.formats import UNNUMBERED, StoredFormat
 from fedbus.bus.schemas.subjects import DELETION_STREAM, DLQ_STREAM, EVENT_STREAM, OBJECT_STREAM, TOKEN_STREAM
 
-STORE_FORMAT = StoredFormat("the store", 1)
+STORE_FORMAT = StoredFormat("the store", 2)
 MARK = {"fedbus": "stream"}
 """Stream metadata that distinguishes fedbus's streams from those of other applications."""
 _NUMBER_KEY = "fedbus_format"

@@ -23,7 +23,6 @@ from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, Per
 from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.audit import AUDIT_STREAM
 from fedbus.bus.schemas.buckets import EVENT_KEY_SUBJECT, SITE_RESULTS, stream_of
-from fedbus.bus.schemas.payload import EDGE
 from fedbus.bus.schemas.private_fields import KeyedFields, new_key
 
 REPLY_S = 30.0
@@ -132,9 +131,6 @@ async def _try_setup(link: BrokerConnection, attempt: Callable[[], Awaitable[Non
 
 
 def _may_get_jetstream(link: BrokerConnection) -> bool:
-    """Return whether JetStream can still become available, on this server or through another one.
-
-    The other one is a member of its cluster, or the hub of an edge.
-    """
+    """Return whether JetStream can still become available, on this server or through another of its cluster."""
     greeting = link.nc.greeting
-    return bool(greeting.get("jetstream") or greeting.get("cluster") or link.user == EDGE)
+    return bool(greeting.get("jetstream") or greeting.get("cluster"))

@@ -99,7 +99,7 @@ class ObjectReader:
             await self._resolve(ref)
         except ObjectMissingError:
             # All logins have to agree on which objects exist.
-            if ref.edge or not await self._is_in_closed_bucket(ref.name):
+            if not await self._is_in_closed_bucket(ref.name):
                 raise
 
     async def _is_in_closed_bucket(self, name: str) -> bool:

@@ -33,7 +33,7 @@ from fedbus.bus.recording.lines import (
     parse_header,
     writing,
 )
-from fedbus.bus.recording.migration import FORMAT, upgrade_event
+from fedbus.bus.recording.migration import FORMAT, edge_of, upgrade_event
 from fedbus.bus.schemas.envelope import Stored, event_of
 from fedbus.bus.schemas.object_references import Reference, references
 from fedbus.bus.schemas.payload import Payload
@@ -201,8 +201,7 @@ async def read_needed_objects(
     """Yield the objects that a recording of these events contains, each once, in the order of the references.
 
     This includes objects that JSON documents refer to. Bulk objects, such as training examples, are yielded only with
-    ``include="all"``, after the other objects of the same event. The digests in ``gone`` are left out. So are objects
-    with ``ref.edge``, which exist only at an edge.
+    ``include="all"``, after the other objects of the same event. The digests in ``gone`` are left out.
     """
     seen: set[str] = set()
     followed: set[str] = set()
@@ -215,7 +214,7 @@ async def read_needed_objects(
                 continue
             reference = (waiting or bulk).popleft()
             ref = reference.ref
-            if ref.edge or ref.sha256 in gone:
+            if edge_of(ref) or ref.sha256 in gone:
                 continue
             if ref.sha256 not in seen:
                 seen.add(ref.sha256)

@@ -11,13 +11,23 @@ from typing import Any
 from fedbus.bus.formats import StoredFormat
 from fedbus.bus.schemas.envelope import TYPE_PREFIX
 from fedbus.bus.schemas.payload import payload_of
+from fedbus.bus.schemas.values import Ref
 
 FORMAT = StoredFormat("the recording", 3)
+_EDGE_BUCKET = "site-"
 
 
 def upgrade_header(fields: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of a header in today's form. Format 2 marks a summary by a field beside ``include``."""
     return fields | {"include": "summary"} if fields.get("summary") is True else fields
+
+
+def edge_of(ref: Ref) -> str:
+    """Return the *edge site* that kept these examples on its own disk in an earlier version, or else an empty text.
+
+    No recording or store has such examples, nor their true labels. Their references stay, because digests cover them.
+    """
+    return ref.bucket.removeprefix(_EDGE_BUCKET) if ref.bucket.startswith(_EDGE_BUCKET) else ""
 
 
 def upgrade_event(event: dict[str, Any], written_in: int) -> dict[str, Any]:

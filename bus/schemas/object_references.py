@@ -54,7 +54,7 @@ def differ_only_in_buckets(one: BaseModel, other: BaseModel) -> bool:
 
 def _without_buckets(value: object) -> object:
     if isinstance(value, Ref):
-        return value if value.edge else value.model_copy(update={"bucket": ""})
+        return value.model_copy(update={"bucket": ""})
     if isinstance(value, BaseModel) and any(references(value)):
         return value.model_copy(update={name: _without_buckets(field) for name, field in value})
     return value

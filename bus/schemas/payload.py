@@ -24,8 +24,6 @@ GC = "gc"
 """The role of garbage collection. It deletes objects that no event refers to, and publishes no events."""
 READER = "reader"
 """The role of programs that only watch, such as notifiers. It writes neither events nor objects."""
-EDGE = "site"
-"""The role that all processes of an edge share, because its broker forwards their messages over one connection."""
 EVERY_ROLE = ("*",)
 """Stands for all roles in a list of them, such as ``PUBLISHERS``."""
 Upgrades = Mapping[int, Callable[[dict[str, Any]], dict[str, Any]]]
@@ -154,7 +152,7 @@ class Live(BusMessage):
 
 _messages: dict[str, type[BusMessage]] = {}
 """The registry: all message classes by their ``TYPE``."""
-_roles = dict.fromkeys((OPERATOR, GATEWAY, EDGE, GC))
+_roles = dict.fromkeys((OPERATOR, GATEWAY, GC))
 """The declared roles. The dictionary serves as an ordered set."""
 _rules: list[str] = []
 

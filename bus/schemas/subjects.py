@@ -31,13 +31,6 @@ DLQ_STREAM = "DLQ"
 TOKEN_STREAM = "TOKENS"
 DELETION_STREAM = "DELETIONS"
 OBJECT_STREAM = stream_of(SHARED)
-LINK_SUBJECT = "ev.site"
-"""A subject that edge sites are both allowed and denied to publish on, so that it stays unused.
-
-An edge's broker forwards events only if the hub announces that it receives ``EVENTS``. nats-server 2.15 does so only if
-one of the subjects that the edge may publish on has a literal second token. Real permissions have a wildcard for the
-run there, so this subject is added to them.
-"""
 DEAD_LETTERS = "dlq.>"
 ALL_TOKENS = "token.*"
 ALL_DELETIONS = "deleted.*"

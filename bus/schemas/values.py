@@ -19,8 +19,6 @@ MAX_CLASSES = 10_000
 many labels."""
 MAX_CLASS_NAME = 200
 """Characters of the longest class name. Browser tabs reject a model that has a longer one."""
-_EDGE_PREFIX = "site-"
-"""Start of the bucket name in references to objects that stay at an edge site."""
 
 NAME_PATTERN = re.compile("[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
 SHA256_PATTERN = re.compile("[0-9a-f]{64}")
@@ -28,7 +26,7 @@ SHA256_PATTERN = re.compile("[0-9a-f]{64}")
 Name = Annotated[str, StringConstraints(pattern=f"^{NAME_PATTERN.pattern}$")]
 """The name of a run, user or client: valid as one token of a NATS subject."""
 SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}$")]
-"""The name of a site. It is shorter than a ``Name``, because it becomes part of the names of users and consumers."""
+"""The name of a site. It is shorter than a ``Name``, because it becomes part of other names."""
 Sha256 = Annotated[str, StringConstraints(pattern=f"^{SHA256_PATTERN.pattern}$")]
 ObjectName = Annotated[str, StringConstraints(pattern=f"^sha256-{SHA256_PATTERN.pattern}$")]
 RoundNumber = Annotated[int, Field(ge=0, le=1_000_000)]
@@ -76,11 +74,6 @@ class Ref(Frozen):
         """SHA-256 of the whole stored object. It differs from ``sha256`` if this refers to a range of its bytes."""
         return self.name.removeprefix("sha256-")
 
-    @property
-    def edge(self) -> str:
-        """Name of the edge site that stores the object on its own disk; empty if it is in the object store."""
-        return self.bucket.removeprefix(_EDGE_PREFIX) if self.bucket.startswith(_EDGE_PREFIX) else ""
-
 
 class RefWithin(Ref):
     """A reference to a range of bytes inside an object.
@@ -95,8 +88,3 @@ class RefWithin(Ref):
         """The reference that the same bytes have as a separate object."""
         name = f"sha256-{self.sha256}"
         return Ref(bucket=self.bucket, name=name, size=self.size, sha256=self.sha256, media_type=self.media_type)
-
-
-def bucket_of(edge: str) -> str:
-    """Return the bucket name in references to objects that an edge site stores only on its own disk."""
-    return f"{_EDGE_PREFIX}{edge}"

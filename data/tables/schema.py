@@ -235,7 +235,7 @@ class TableSchema(Frozen):
 class SchemaFile(TableSchema):
     """Content of `schema.json`: the schema of a table, and how the values of its examples were standardised.
 
-    With it, an edge site prepares its tables like the hub, without seeing the hub's data.
+    With it, further tables are prepared like the first, without its rows.
     """
 
     scaling: Scaling | None = None

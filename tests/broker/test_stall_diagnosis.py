@@ -11,10 +11,8 @@ import pytest
 import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunStarted, SealsChecked
-from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime import process
 from fedbus.agents.runtime.heartbeats import DECLINED
-from fedbus.agents.runtime.location import edge_ref
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
@@ -292,20 +290,6 @@ async def test_the_error_of_a_client_that_stays_connected_is_named(scene: Scene)
     scene.all_beat()
     scene.beat("gateway", clients=1, **{f"{DECLINED} run": "out of memory"})
     assert await scene.lines() == [str(advice.failing_client("out of memory"))]
-
-
-async def test_a_missing_site_with_unlabelled_users_is_named(bus: Bus, scene: Scene) -> None:
-    shard = edge_ref("lyon", "a" * 64, 1)
-    users = (UserShard(user="lyon-000", shard=shard), UserShard(user="user-0000", shard=await bus.objects.put(b"")))
-    dataset = RunDataset(classes=("a", "b"), users=users, held_out=shard)
-    ref = await bus.objects.put(dataset.model_dump_json().encode())
-    scene.apply(run_started(config(users=2)).model_copy(update={"dataset": ref}), LABELLED[0])
-    scene.all_beat()
-    assert await scene.lines() == [
-        "edge site lyon, which has users of this run, is not connected; start it there: fedbus site up"
-    ]
-    scene.beat("site", f"lyon-{process.own_id()}")
-    assert await scene.lines() == []
 
 
 async def test_labelling_that_waits_is_reported_with_the_reason_of_the_labeller(scene: Scene) -> None:

@@ -42,7 +42,6 @@ FULL_SIZE = {
     *(f"examples/{name}.md" for name in ("rare_class", "slow_devices", "spam_filter", "text")),
     *(f"examples/teaching/{name}.md" for name in ("lab", "lesson")),
     "docs/browsers/vit.md",
-    "examples/edge_site.md",
     "docs/start/tutorial.md",
 }
 """Pages that take 20 seconds or more. Other tests run the same commands with less data."""

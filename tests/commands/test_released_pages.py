@@ -50,5 +50,6 @@ async def test_the_own_agents_of_the_guide_work(shell: Shell) -> None:
 @pytest.mark.parametrize("name", sorted(PAGES.keys() & NEED_MORE))
 def test_the_tests_of_todays_pages_run_the_other_programs(name: str) -> None:
     """If you change such a program on today's page, add a test here that runs the released one."""
-    changed = programs_of(PAGES[name]) - programs_of((ROOT / name).read_text())
+    released, today = (re.sub(r"(?m)(?<=\S)  # .*", "", page) for page in (PAGES[name], (ROOT / name).read_text()))
+    changed = programs_of(released) - programs_of(today)
     assert [program.splitlines()[0] for program in changed] == (["# label.py"] if name == AGENTS else [])

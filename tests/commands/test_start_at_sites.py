@@ -57,8 +57,6 @@ async def test_all_ways_to_start_give_the_results_of_the_rehearsal(shell, monkey
     for command, code, reason in (
         ("run start --from plain", 2, "'bern' is revoked"),
         ("run start --sites lyon,rome", 2, "among lyon, oslo"),
-        ("run start --sites site.json", 2, "belongs to --site"),
-        ("run start --site lyon", 2, "use --sites lyon"),
         ("simulate --from plain", 1, "run start --from plain"),
         ("fork plain --at 1", 1, "run start --from plain"),
     ):

@@ -21,7 +21,7 @@ from tests.commands.conftest import shell as shell
 from tests.conftest import wait_for
 from tests.stored.unpacking import contents, unpack_sample
 
-LATER = MARK | {"fedbus_format": "2"}
+LATER = MARK | {"fedbus_format": "3"}
 
 
 async def make_later(bus: Bus) -> None:
@@ -32,7 +32,7 @@ async def make_later(bus: Bus) -> None:
 
 async def test_nothing_starts_in_a_later_folder(shell: Shell) -> None:
     store = unpack_sample("store", "819cc67", shell.folder) / ".fedbus"
-    (store / ".fedbus-format").write_text("2\n")
+    (store / ".fedbus-format").write_text("3\n")
     before = contents(store)
     for line in ("up --port 0 --nats-port 0", "broker --nats-port 0", "agent evaluator", "run list"):
         assert "[later_format]" in await shell.run(*line.split(), code=1)
@@ -47,7 +47,7 @@ async def test_later_streams_are_neither_read_nor_updated(tmp_path: Path) -> Non
         await make_later(later)
         before = (await later.connection.stream_info(EVENT_STREAM)).config
         for create_streams in (True, False):
-            with pytest.raises(LaterFormatError, match="has format 2"):
+            with pytest.raises(LaterFormatError, match="has format 3"):
                 async with Bus.connect(server.settings, name="test", create_streams=create_streams):
                     pass
         with pytest.raises(LaterFormatError):
@@ -67,7 +67,7 @@ async def test_a_process_that_kept_running_does_not_go_on_with_later_streams(tmp
 @pytest.mark.parametrize("force", [False, True])
 def test_later_logins_are_not_rewritten(tmp_path: Path, force: bool) -> None:
     write_logins(tmp_path)
-    (tmp_path / CONFIG).write_text((tmp_path / CONFIG).read_text().replace("# fedbus format 1", "# fedbus format 2"))
+    (tmp_path / CONFIG).write_text((tmp_path / CONFIG).read_text().replace("# fedbus format 2", "# fedbus format 3"))
     before = contents(tmp_path)
     with pytest.raises(LaterFormatError):
         write_logins(tmp_path, force=force)

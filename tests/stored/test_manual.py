@@ -24,15 +24,18 @@ PAGES = "\n".join(text for name, text in FILES.items() if name.endswith(".md"))
 REMOVED_FROM_PYTHON = {
     *("recording", "Fedbus.page", "Fedbus.run", "Run.finished", "strategies.Strategy.gather"),
     *("Images.facts", "Text.facts", "Vectors.facts", "RunConfig.has_real_users", "RunConfig.real_users"),
-    *("settings.PrepareOptions.distinct", "settings.PrepareOptions.gaps"),
+    *("settings.PrepareOptions.distinct", "settings.PrepareOptions.gaps", "settings.SourcesSettings.sites"),
 }
 """The changelog has the replacements of these names, and of all others below."""
 REMOVED_FROM_EVENTS = ("FORM", "SAID_BY")
 REMOVED_KEYWORDS = (("Fedbus", "page"), ("prepare", "distinct"), ("prepare", "gaps"))
 REMOVED_OPTIONS = {
     *("data prepare --distinct", "data prepare --for-new-model", "data prepare --gaps"),
-    *("demo --photos", "demo --no-photos"),
+    *("demo --photos", "demo --no-photos", "up --sites", "run start --site"),
 }
+REMOVED_COMMANDS = {"site prepare", "site up"}
+REMOVED_KEYS = {"sources.sites"}
+REMOVED_VARIABLES = {"FEDBUS_SITE_FOLDER", "FEDBUS_SITE_HUB"}
 REMOVED_PATHS = {"GET /runs/{run}/report-with-photos.html"}
 
 
@@ -80,19 +83,21 @@ def test_each_command_has_its_options() -> None:
     documented = set(documented_options())
     assert {("data prepare", "--label"), ("run start", "--examples")} < documented
     today = {command: options_of(command) for command in dict(documented)}
-    assert {f"{command} {option}" for command, option in documented if option not in today[command]} == REMOVED_OPTIONS
+    assert {command for command, options in today.items() if not options} == REMOVED_COMMANDS
+    kept = {(command, option) for command, option in documented if command not in REMOVED_COMMANDS}
+    assert {f"{command} {option}" for command, option in kept if option not in today[command]} == REMOVED_OPTIONS
 
 
 def test_each_key_of_a_run_file_is_a_setting() -> None:
     documented = set(re.findall(r"(?m)^\| `([\w.]+)` \|", FILES["docs/reference/run_settings.md"]))
     assert "examples_per_user" in documented
-    assert documented - {setting.key for setting in all_settings().values()} == set()
+    assert documented - {setting.key for setting in all_settings().values()} == REMOVED_KEYS
 
 
 def test_each_environment_variable_is_read() -> None:
     documented = set(re.findall(r"(?m)^\| `([A-Z_]+)` \|", FILES["docs/reference/settings.md"]))
     assert "FEDBUS_GATEWAY_BAN_S" in documented
-    assert documented.difference(*map(variables, settings_classes())) == set()
+    assert documented.difference(*map(variables, settings_classes())) == REMOVED_VARIABLES
 
 
 def test_each_http_path_is_served() -> None:

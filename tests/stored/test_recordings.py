@@ -15,7 +15,13 @@ from tests.stored.unpacking import unpack_sample
 
 @pytest.mark.parametrize(
     ("kind", "commit"),
-    [("recordings", "6a2ee15"), ("recordings", "819cc67"), ("recordings", "b24d00ce7"), ("classes", "c3590a83f")],
+    [
+        ("recordings", "6a2ee15"),
+        ("recordings", "819cc67"),
+        ("recordings", "b24d00ce7"),
+        ("classes", "c3590a83f"),
+        ("edges", "b24d00ce7"),
+    ],
 )
 def test_a_recording_replays_and_keeps_its_figures(kind: str, commit: str, tmp_path: Path) -> None:
     unpack_sample(kind, commit, tmp_path)

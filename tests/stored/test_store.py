@@ -67,7 +67,8 @@ async def private_objects(bus: Bus) -> list[Ref]:
 async def check_logins(shell: Shell, before: dict) -> None:
     """Every earlier password and token is valid, and roles that were added since have a password too."""
     instance = read_connection(shell.folder / ".fedbus")
-    assert instance.passwords.items() >= before["passwords"].items()
+    # The login "site" was that of edge sites.
+    assert before["passwords"].items() - instance.passwords.items() <= {("site", before["passwords"].get("site"))}
     assert instance.passwords.keys() == set(ROLES)
     async with httpx2.AsyncClient(base_url=instance.gateway_url, trust_env=False) as http:
         for token in (before["join_token"], (shell.folder / "token.txt").read_text()):
@@ -101,7 +102,7 @@ async def test_a_store_opens_whole_even_after_kills(shell: Shell, commit: str) -
         assert await killed.ended(within_s=60) == -signal.SIGKILL, killed.said
     await (await shell.start(*UP)).says("Start a run", within_s=120)
 
-    assert (folder / ".fedbus/.fedbus-format").read_text() == "1\n"
+    assert (folder / ".fedbus/.fedbus-format").read_text() == "2\n"
     await check_logins(shell, before)
     assert "completed" in await shell.run("watch", "open")
     listed, letters, *_ = await asyncio.gather(
@@ -153,6 +154,7 @@ def unpack_for_own_server(commit: str, folder: Path) -> dict[str, dict[str, str]
 async def test_agents_at_an_own_server_wait_until_its_streams_are_migrated(shell: Shell) -> None:
     logins = unpack_for_own_server("b24d00ce7", shell.folder)
     await shell.run("nats-config", "-o", ".")
+    assert '"site"' not in (shell.folder / "authorization.conf").read_text()
     broker = {"NATS_URL": await start_broker(shell)}
     agent = await shell.start("agent", "evaluator", **broker, **logins["evaluator"])
     await agent.says("has the streams of an earlier version")

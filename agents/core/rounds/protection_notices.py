@@ -51,25 +51,19 @@ class Notice(NamedTuple):
     is_warning: bool = False
 
 
-def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool = False, max_upload: int = 0) -> None:
-    """Check that a protected run with valid settings can work with its model and its users. Plain runs pass.
+def check_protected_start(config: RunConfig, parameters: int, *, max_upload: int = 0) -> None:
+    """Check that a protected run with valid settings can work with its model. Plain runs pass.
 
     Args:
         parameters: the number of trainable parameters.
-        has_edges: whether edge sites take part, which keep their users' examples but publish the labels.
         max_upload: the gateway's limit of an update in bytes, if it is known.
 
     Raises:
-        ProtectionConflictError: the run has edge sites, too large a model or δ, or clipping that cannot adapt.
+        ProtectionConflictError: the run has too large a model or δ, or clipping that cannot adapt.
         NoiseTooStrongError: the model cannot learn, and the run is not forced.
     """
     if config.protection is None:
         return
-    if has_edges:
-        raise ProtectionConflictError(
-            "edge sites send the labels of their examples to the hub, and secure aggregation does not hide them",
-            hint="start the run without edge sites, or without protection",
-        )
     if parameters > MAX_PARAMETERS:
         raise ProtectionConflictError(
             f"the model has {parameters:,} trainable parameters, and a masked update at most {MAX_PARAMETERS:,}",

@@ -107,7 +107,6 @@ MODEL = field(lambda run: run.sources.model)
 DATA = field(lambda run: run.sources.data)
 HELD_OUT = field(lambda run: run.sources.held_out)
 PARTITION = field(lambda run: run.sources.partition)
-EDGES = field(lambda run: run.sources.sites)  # Edges are unrelated to ``SITES``.
 SCHEMA = field(lambda run: run.sources.like)
 PLAN_FILE = field(lambda run: run.sources.plan)
 CODE = field(lambda run: run.sources.code)

@@ -8,7 +8,7 @@ from pydantic import Field
 
 from fedbus.bus.schemas.values import Frozen
 
-ObstacleKind = Literal["broker", "storage", "agent", "event", "labelling", "client", "helper", "edge", "site", "start"]
+ObstacleKind = Literal["broker", "storage", "agent", "event", "labelling", "client", "helper", "site", "start"]
 FAULTS: tuple[ObstacleKind, ...] = ("broker", "storage", "agent", "event", "labelling")
 """The kinds in which something is broken. In the others, the run waits for a participant."""
 
@@ -17,7 +17,7 @@ class Obstacle(Frozen):
     """One reason why a run cannot go on or cannot end. ``str`` gives the line that ``fedbus watch`` prints."""
 
     kind: ObstacleKind = Field(description="the broken part, or the awaited participant")
-    who: str = Field(default="", description="the agent's role, or the name of the helper or edge site")
+    who: str = Field(default="", description="the agent's role, or the name of the helper")
     problem: str = Field(description="the problem, as one clause")
     reason: str = Field(default="", description="the error behind it, if one is known")
     advice: str = Field(default="", description="what to do")

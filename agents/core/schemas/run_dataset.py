@@ -137,8 +137,3 @@ class RunDataset(Frozen):
     def states(self) -> dict[str, Ref]:
         """The states that users begin with, by user. Only the dataset of a forked run has any."""
         return {user.user: user.state for user in self.users if user.state is not None}
-
-    @property
-    def has_edges(self) -> bool:
-        """Whether users of edge sites take part."""
-        return any(user.shard and user.shard.edge for user in self.users)

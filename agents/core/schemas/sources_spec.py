@@ -62,13 +62,6 @@ class SourcesSpec(Frozen):
         "shards:COUNT (users get different classes), or another scheme of fedbus data partition.",
         first_screen=3,
     )
-    sites: tuple[Path, ...] = setting(
-        (),
-        "Add the users of these edge sites. For invited sites, use --sites.",
-        option="--site",
-        metavar="SITE.json",
-        why_no_form=_NO_PATHS,
-    )
     like: Path | None = _file("Schema of the data of sites or visitors. fedbus site schema writes one.", "Sites")
     plan: Path | None = _file("TOML file with all analyses of a study at sites. It needs no schema.", "Sites")
     code: Path | None = _file("Own code that trains: a Python file, or flower:FOLDER. Each site needs a copy.")

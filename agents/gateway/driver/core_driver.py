@@ -39,14 +39,13 @@ from fedbus.agents.gateway.driver.spool import Spool
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.access import Access
 from fedbus.agents.runtime.heartbeats import CLIENTS, DECLINED, LEFT_OUT, SILENT, in_heartbeats
-from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.start_position import find_start_position
 from fedbus.agents.runtime.storage import needing_space
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import gather_or_cancel, raise_first
+from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.subjects import EVENTS, events_of_type
 from fedbus.bus.schemas.values import Ref
 from fedbus.bus.workers.consumer import EventDelivery
@@ -100,7 +99,6 @@ class CoreDriver:
     def __init__(self, bus: Bus, settings: GatewaySettings) -> None:
         self.bus = bus
         self.settings = settings
-        self.location = Location.here()
         self.access = Access(settings, self.scope_of, bus.connection.settings)
         self.spool = Spool(settings.spool_dir, settings.lease_s)
         self.signer = LeaseSigner(bus)
@@ -130,16 +128,14 @@ class CoreDriver:
             opening.callback(self.earlier_objects.close)
             self._consumer = await opening.enter_async_context(
                 self.bus.pull(
-                    self.location.consumer(CONSUMER_NAME),
+                    CONSUMER_NAME,
                     events_of_type("task.assigned"),
                     ack_wait_s=ACK_WAIT_S,
                     max_deliver=-1,  # The broker may deliver a task any number of times.
                     max_ack_pending=max(MIN_PENDING_TASKS, self.settings.max_clients * MAX_SLOTS),
                 )
             )
-            # The hub's tokens must not give access to the examples at an edge, so an edge does not load them.
-            token_source = None if self.location.edge else self.bus
-            await opening.enter_async_context(self.access.following(token_source))
+            await opening.enter_async_context(self.access.following(self.bus))
             self._group = await opening.enter_async_context(asyncio.TaskGroup())
             self._pipeline = CommitPipeline(self.bus, self.spool, self._group.create_task, self._report_result)
             opening.callback(self._stop)
@@ -425,18 +421,13 @@ class CoreDriver:
         await self._public_pages.check(grant)
 
     async def _fetch(self, count: int, wait_s: float) -> None:
-        """Fetch tasks for the core. Acknowledge those of users at other edges, whose own gateways assign them."""
-        here: list[EventDelivery] = []
-        elsewhere: list[EventDelivery] = []
+        """Fetch tasks for the core."""
+        deliveries = await self._consumer.fetch(count, wait_s)
         needed = defaultdict[str, list[Ref]](list)
-        for delivery in await self._consumer.fetch(count, wait_s):
+        for delivery in deliveries:
             task = delivery.stored.event.data
-            if isinstance(task, TaskAssigned) and self.location.has(task.shard):
-                here.append(delivery)
-                needed[task.run] += (ref for ref in (task.shard, task.state) if ref is not None)
-            else:
-                elsewhere.append(delivery)
-        await gather_or_cancel(delivery.ack(noted=False) for delivery in elsewhere)
+            assert isinstance(task, TaskAssigned)
+            needed[task.run] += (ref for ref in (task.shard, task.state) if ref is not None)
         # Some clients accept a task's objects together with the task, which needs them in memory. Load them only for
         # the runs that a client is waiting for.
         if any(connection.takes_objects for _, connection in self.core.clients):
@@ -445,7 +436,7 @@ class CoreDriver:
                     awaited = filter(self.core.pool.scheduler.is_awaited, needed)
                     await self.object_cache.prefetch([ref for run in awaited for ref in needed[run]])
         crash_point("gateway.delivered")
-        self.core.pool.lease_fetched(here, time.monotonic())
+        self.core.pool.lease_fetched(deliveries, time.monotonic())
         crash_point("gateway.leased")
         self._start_effects()
 

@@ -51,12 +51,11 @@ class ObjectCache:
             return self._cached[ref.sha256].data
 
     async def prefetch(self, refs: Iterable[Ref]) -> None:
-        """Load those objects that have at most ``SHORT_BYTES`` bytes (512 KiB), and that the broker stores.
+        """Load those objects that have at most ``SHORT_BYTES`` bytes (512 KiB).
 
         Errors are ignored here, and raised by a later ``get``.
         """
-        at_broker = [ref for ref in refs if not ref.edge]
-        small = {ref.sha256: ref for ref in at_broker if ref.size <= SHORT_BYTES}
+        small = {ref.sha256: ref for ref in refs if ref.size <= SHORT_BYTES}
         missing = [ref for sha256, ref in small.items() if sha256 not in self._cached]
         if not missing:
             return

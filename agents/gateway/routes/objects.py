@@ -1,4 +1,4 @@
-"""``GET /objects/<sha256>``: serve the objects of the broker or of an edge, with range requests."""
+"""``GET /objects/<sha256>``: serve the objects of the broker, with range requests."""
 
 from __future__ import annotations
 
@@ -38,7 +38,6 @@ class ObjectPaths:
         self._presence = presence
         self._driver = driver
         self._bus = driver.bus
-        self._location = driver.location
         self._refs: OrderedDict[str, Ref] = OrderedDict()
         self._cache = driver.object_cache
         self._visibility = ObjectVisibility(driver, presence)
@@ -86,8 +85,6 @@ class ObjectPaths:
 
     async def _find(self, sha256: str) -> Ref | None:
         """Return the reference with an object's size and media type, or None if the object does not exist."""
-        if (local := self._location.find(sha256)) is not None:
-            return local
         ref = self._refs.get(sha256) or self._cache.find(sha256)
         if ref is None:
             ref = await self._bus.objects.info(f"sha256-{sha256}")
@@ -119,12 +116,11 @@ class ObjectPaths:
         status = 206 if part else 200
         if request.method == "HEAD":
             return Response(status_code=status, headers=headers, media_type=ref.media_type)
-        if ref.size <= MAX_OBJECT_BYTES and not ref.edge:
+        if ref.size <= MAX_OBJECT_BYTES:
             data = (await self._cache.get(ref))[start:end]
             self.served_bytes += len(data)
             return Response(data, status, headers, ref.media_type)
-        store = self._location if ref.edge else self._bus.objects
-        chunks = store.stream(ref, start=start, end=end)
+        chunks = self._bus.objects.stream(ref, start=start, end=end)
         # Read the first chunk before the status is sent, so that a missing object is a 404 and not a broken response.
         first = await anext(chunks, b"")
         return StreamingResponse(self._stream(first, chunks), status, headers, ref.media_type)

@@ -96,11 +96,8 @@ class Access:
         self._bus: Bus | None = None
 
     @contextlib.asynccontextmanager
-    async def following(self, bus: Bus | None) -> AsyncIterator[None]:
-        """Follow the token records within the block. Without ``bus``, only tokens from the settings are known."""
-        if bus is None:
-            yield
-            return
+    async def following(self, bus: Bus) -> AsyncIterator[None]:
+        """Follow the token records within the block."""
         tokens_read = asyncio.Event()
         self._bus = bus
         async with background(self._follow(bus, tokens_read)), background(self._expire()):

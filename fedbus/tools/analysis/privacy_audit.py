@@ -4,9 +4,9 @@ The audit tries to rebuild a user's images from three *targets*: the user's uplo
 with noise. This module collects them as ``Evidence``, and ``audit_of`` does the attack.
 
 The audit attacks only simulated users, whose images are on the bus anyway. A sum can also contain updates from private
-images: those of edges, and *own examples*, which a client trains in place of its task's. In a plain run, the audit adds
-up the updates itself, and leaves those out. In a protected run, only the whole sum is unmasked. The audit may then have
-to withhold its pictures.
+images: those of an earlier version's edge sites, and *own examples*, which a client trains in place of its task's. In a
+plain run, the audit adds up the updates itself, and leaves those out. In a protected run, only the whole sum is
+unmasked. The audit may then have to withhold its pictures.
 """
 
 from __future__ import annotations
@@ -49,6 +49,7 @@ from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.documents import read_document
+from fedbus.bus.recording.migration import edge_of
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, filter_of
 from fedbus.bus.schemas.values import Ref
@@ -111,7 +112,7 @@ async def audit_user(
     manifest = await read_document(bus, started.artifacts, ArtifactManifest)
     _check_model(manifest)
     dataset = await asyncio.to_thread(RunDataset.model_validate_json, await bus.objects.get(started.dataset))
-    at_edges = {member.user for member in dataset.users if member.examples.edge}
+    at_edges = {member.user for member in dataset.users if edge_of(member.examples)}
     if user in at_edges:
         raise AuditRefusedError(
             f"{user} is a user of an edge site, whose examples stay there", hint=_ONLY_SIMULATED_HINT
@@ -218,7 +219,7 @@ class _Reader:
         state: the round, with its ``round.planned``, its published model, and by user the updates in that model
             (``counted``).
         update: the audited update.
-        simulated: the round's updates, without those from edge sites and those that report own examples.
+        simulated: the round's updates, without those from private examples.
     """
 
     bus: EventBus
@@ -309,7 +310,7 @@ class _Reader:
             f"each update is clipped to the norm {clip_norm:g} and has the weight 1."
         ]
         if others := len(self.state.counted) - len(self.simulated):
-            notes.append(f"The sums leave out {number_of(others, 'updates')} from edge sites or own examples.")
+            notes.append(f"The sums leave out {number_of(others, 'updates')} from private examples.")
         sums = (
             AuditTarget(_SUM_TITLE, f"computed: {updates}, no noise", total / 2.0**FRACTION_BITS),
             AuditTarget(

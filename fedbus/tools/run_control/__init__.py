@@ -9,8 +9,7 @@ is the type and shape of one example.
 
 - Settings: ``run_file``, ``parsing``, ``counts``, ``resolving``, ``training_defaults``, ``data_defaults`` and
   ``run_toml``.
-- Preparing data: ``data_preparation``, ``image_preparation``, ``half_order``, ``prepared_data``, ``data_summary`` and
-  ``edge_setup``.
+- Preparing data: ``data_preparation``, ``image_preparation``, ``half_order``, ``prepared_data`` and ``data_summary``.
 - Models: ``default_model``, ``pretrained_artifacts`` and ``pretrained_input``.
 - Sources: ``run_sources`` names them, ``run_data`` reads them, ``data_checks`` checks them, and ``stored_sources``
   stores them.

@@ -86,13 +86,6 @@ async def _with_backdoor(
     """Return the dataset with patched images as each attacker's ``shard``, and the original ones as ``clean``."""
     _check_target(spec, len(dataset.classes))
     users = {user.user: user for user in dataset.users}
-    # An edge site keeps its users' images in a local folder, so they are not in the object store.
-    at_edges = [name for name in attackers if users[name].examples.edge]
-    if at_edges:
-        raise AttackError(
-            f"the images of {at_edges[0]} do not leave their edge site, so they cannot get a patch",
-            hint="choose another attack, or other Byzantine users with seed=1",
-        )
 
     async def patch(name: str) -> UserShard:
         clean = users[name].examples

@@ -1,33 +1,25 @@
 """Convert the counts that people give into the values that a config stores.
 
-The setting ``users`` counts only simulated users, while a config also counts those of edge sites. A quorum can be a
-number of updates, while a config has a fraction of the users.
+A quorum can be a number of updates, while a config has a fraction of the users.
 """
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.location import read_edge
 from fedbus.tools.run_control.data_defaults import DEFAULT_USERS
 
 
-def convert_counts(draft: Draft, default_users: int = DEFAULT_USERS, folder: Path = Path()) -> Draft:
-    """Return the settings with the users of edge sites among ``users``, and with a count of updates as a fraction.
+def convert_counts(draft: Draft, default_users: int = DEFAULT_USERS) -> Draft:
+    """Return the settings with a count of updates as a fraction.
 
-    Values of a wrong type stay as they are, and are refused when the draft is resolved. Paths start at ``folder``.
+    Values of a wrong type stay as they are, and are refused when the draft is resolved.
 
     Raises:
         WrongUsageError: the run has no users, or the count is impossible.
     """
     users = draft.get(fields.USERS) if fields.USERS in draft else default_users
-    edges = draft.get(fields.EDGES)
-    if edges and users is not None:
-        users += sum(len(read_edge(folder / edge).users) for edge in edges)
-        draft = draft.changed(fields.USERS.to(users))
     _check_has_users(draft)
 
     updates = _quorum_count(draft)
@@ -47,9 +39,9 @@ def _quorum_count(draft: Draft) -> float | None:
 
 
 def _check_has_users(draft: Draft) -> None:
-    """Raise WrongUsageError if ``users`` is given, but is 0 or empty even with the users of edge sites."""
+    """Raise WrongUsageError if ``users`` is given, but is 0 or empty."""
     if fields.USERS not in draft or draft.is_on(fields.USERS):
         return
     if draft.is_on(fields.SITES):
         raise WrongUsageError("a run at sites cannot have `users`: each site is one user", hint="leave it out")
-    raise WrongUsageError("`users=0` needs a `sources.sites`")
+    raise WrongUsageError("`users` is at least 1")

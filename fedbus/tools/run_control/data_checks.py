@@ -30,7 +30,7 @@ class DataMismatchError(FedbusError):
     """Data and model do not fit: another type, size or other classes.
 
     Prepare the data with `fedbus data prepare SOURCE --artifacts DIR`, or build artifacts with `--labels`. Tables of
-    users, test rows and edge sites need the same columns, categories, label and scaling: prepare further tables
+    users and test rows need the same columns, categories, label and scaling: prepare further tables
     with `--like DATASET`. Test classes that no user has are often second spellings, such as `Coat` and `coat`:
     write them alike. Otherwise, remove them from the test data, since the model cannot learn them. If the run's
     file names a dataset object, it may be malformed or have other users: name files under `[sources]`.

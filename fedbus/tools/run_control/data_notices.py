@@ -14,7 +14,6 @@ from fedbus.agents.core.labels.image_size import small_images_warning
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
-from fedbus.agents.runtime.location import SEEN_BY_EDGES, read_edge
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import listed
@@ -77,27 +76,15 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
     Return none if the files are unusable, because starting the run then reports the error.
     """
     with suppress(FedbusError, OSError):
-        edges = [read_edge(path) for path in sources.edges]
-        # The run's number of users includes those at edges.
-        local_users = config.users - sum(len(edge.users) for edge in edges)
-        lines = [
-            f"Site {edge.site} uses {edge.examples:,} of its {edge.examples + edge.unused:,} examples; to use more, "
-            "run fedbus site prepare there with other --users and --examples."
-            for edge in edges
-            if edge.unused
-        ]
-        if not is_sample(sources.users):
-            chosen = PartitionChoice(local_users, config.images_per_user, sources.partition)
-            about_unused = unused_in(sources.users, chosen, config.seed)
-            lines += [_skipped_in(sources), about_unused]
-            if config.labelling.provider == "openai":
-                lines.append(small_images_warning(manifest_in(sources.users).image))
-        elif not edges:
+        if is_sample(sources.users):
             return []
+        chosen = PartitionChoice(config.users, config.images_per_user, sources.partition)
+        lines = [_skipped_in(sources), unused_in(sources.users, chosen, config.seed)]
+        if config.labelling.provider == "openai":
+            lines.append(small_images_warning(manifest_in(sources.users).image))
         if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
             lines.append("The models are evaluated on the bundled sample; `sources.held_out` names your own.")
-        warnings = [DataNotice(line, is_warning=True) for line in lines if line]
-        return [*warnings, *edge_notices(has_edges=bool(edges))]
+        return [DataNotice(line, is_warning=True) for line in lines if line]
     return []
 
 
@@ -113,8 +100,3 @@ def _skipped_in(sources: RunSources) -> str:
         f"Preparing {users.name} skipped {len(skipped):,} of its {things}, such as "
         f"{skipped[0].source} ({skipped[0].reason})."
     )
-
-
-def edge_notices(*, has_edges: bool) -> list[Notice]:
-    """Return the warning that edges can read other users' labels and updates."""
-    return [DataNotice(SEEN_BY_EDGES, is_warning=True)] if has_edges else []

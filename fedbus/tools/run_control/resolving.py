@@ -136,9 +136,9 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
         draft = draft.without(fields.BEST_BY)
     config = with_protected_defaults(_validated(draft))
 
-    # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, at
-    # edges, or with real users.
-    has_other_data = objects is not None or files.edges or config.population.keeps_examples
+    # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, or
+    # with real users.
+    has_other_data = objects is not None or config.population.keeps_examples
     config = with_defaults(config, sample=not has_other_data and is_sample(files.users))
     config = learning_of(config).with_defaults(_with_default_decay(config))
     if config.outlier_factor is None:
@@ -170,7 +170,7 @@ def sources_in(draft: Draft, folder: Path) -> RunSources:
     artifacts = artifacts_folder(spec.artifacts or RunSources.artifacts, folder)
     data = folder / (spec.data or RunSources.users)
     held_out = None if spec.held_out is None else folder / spec.held_out
-    return RunSources(artifacts, data, held_out, spec.partition, tuple(folder / edge for edge in spec.sites))
+    return RunSources(artifacts, data, held_out, spec.partition)
 
 
 def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.learning.scores import Indices
 from fedbus.agents.core.rounds.model_requirements import check_methods
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER, RunConfig
-from fedbus.agents.core.schemas.run_dataset import UserShard
-from fedbus.agents.runtime.location import read_edge
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_USERS
 from fedbus.data.dataset import USERS, Dataset, load_dataset
@@ -42,7 +40,6 @@ class ReadData:
     Attributes:
         users: the dataset that the simulated users share.
         owned: for each simulated user, the indices of that user's examples in ``users``.
-        at_edges: the users of edge sites.
         findings: the warnings of the data check that make the run's scores doubtful.
         unseen: the indices of the held-out photos of things that no user has.
         true_classes: whether the run has a labeller, but the held-out photos have the classes of their folders.
@@ -55,7 +52,6 @@ class ReadData:
     users: Dataset
     held_out: Dataset
     owned: Sequence[Sequence[int]]
-    at_edges: tuple[UserShard, ...] = ()
     findings: tuple[str, ...] = ()
     unseen: tuple[int, ...] = ()
     true_classes: bool = False
@@ -102,7 +98,7 @@ def read_sources(
     if manifest.kind != config.kind:
         raise DataMismatchError(f"{sources.artifacts} is for the task type {manifest.kind}, not {config.kind}")
     # The model must suit any secure aggregation, and its optimizer must suit methods such as FedProx or SCAFFOLD.
-    check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
+    check_protected_start(config, manifest.trainable_count)
     check_methods(config, manifest)
     data = read_data(config, sources, manifest, knows_classes=knows_classes, verify=verify_data)
     return ReadSources(manifest=manifest, **vars(data))
@@ -117,7 +113,7 @@ def check_model(config: RunConfig, sources: RunSources) -> None:
         ProtectionConflictError, NoiseTooStrongError: a protected run cannot work with the model.
     """
     manifest = load_manifest(sources.artifacts, verify=False)
-    check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
+    check_protected_start(config, manifest.trainable_count)
     check_methods(config, manifest)
     for folder in (sources.users, sources.evaluated_on):
         dataset = manifest_in(folder)
@@ -145,32 +141,25 @@ def read_data(
             hint="simulate more of them with a function that has its own data: fedbus.simulate(…, own_data=True)",
         )
     evaluated_on = sources.evaluated_on
-    if sources.edges and config.users == sum(len(read_edge(path).users) for path in sources.edges):
-        # All users are at edge sites, so ``sources.users`` may be a default that does not suit the model. The held-out
-        # dataset takes its place in the checks.
-        sources = replace(sources, users=evaluated_on, held_out=evaluated_on)
     users = load_dataset(sources.users, verify=verify)
     held_out = _load_held_out(sources, verify=verify)
     _check_alike(sources, users, held_out, manifest)
 
-    at_edges = _users_at_edges(config.users, sources, manifest, users) if manifest else ()
-    # The users who are not at an edge site each get a share of the server's dataset.
-    simulated = config.users - len(at_edges)
-    owned = examples_of_users(users, simulated, config, sources) if simulated else []
+    owned = examples_of_users(users, config.users, config, sources)
     check_user_sizes(owned, users.manifest.form.nbytes)
     check_test_size(len(held_out), held_out.manifest.form.nbytes)
 
     check_labelled(held_out, evaluated_on, range(len(held_out)), "evaluation needs")
     has_labeller = config.labelling.provider != "truth"
-    # The labels that a labeller will choose are not known here, nor are those of the users of edge sites.
-    if not (knows_classes or has_labeller or at_edges):
+    # The labels that a labeller will choose are not known here.
+    if not (knows_classes or has_labeller):
         check_classes_trained(users, sources.users, held_out, evaluated_on)
     used = [index for indices in owned for index in indices]
     unseen: tuple[int, ...] = ()
     if not has_labeller:
         # This labeller passes on the dataset's own labels.
         check_labelled(users, sources.users, used, "the labeller 'truth' needs")
-    elif not at_edges:
+    else:
         unseen = unseen_photos((users.manifest.entries[index] for index in used), held_out.manifest.entries)
     findings = doubtful_findings(config, users.manifest, held_out.manifest)
     # An own labeller never sees the held-out examples, so their labels cannot be its own.
@@ -179,7 +168,6 @@ def read_data(
         users,
         held_out,
         owned,
-        at_edges,
         findings,
         unseen,
         true_classes=is_own_labeller or (has_labeller and has_true_classes(held_out.manifest)),
@@ -236,35 +224,6 @@ def _check_alike(sources: RunSources, users: Dataset, held_out: Dataset, manifes
         )
 
 
-def _users_at_edges(
-    total: int, sources: RunSources, manifest: ArtifactManifest, local: Dataset
-) -> tuple[UserShard, ...]:
-    """Return the users of edge sites after checking that their data match the model and the ``local`` dataset.
-
-    ``total`` is the number of users in the run, including the simulated ones.
-    """
-    edges = {path: read_edge(path) for path in sources.edges}
-    simulated = total - sum(len(edge.users) for edge in edges.values())
-    if simulated < 0:
-        raise DataMismatchError(f"the run has {total} users, but its sites have {total - simulated}")
-    names = {user_name(index, simulated) for index in range(simulated)}
-    for path, edge in edges.items():
-        check_schema(path, edge.table, sources.users, local.manifest.table)
-        check_form(str(path), edge.form, edge.classes, manifest)
-        if edge.scaling != local.manifest.scaling:
-            raise DataMismatchError(
-                f"{path} was standardised differently than {sources.users}",
-                hint=f"prepare the site's data like the others: fedbus data prepare SOURCE --like {sources.users}",
-            )
-        for member in edge.users:
-            if member.user in names:
-                raise DataMismatchError(
-                    f"user {member.user} of {path} is already in the run", hint="give each site a unique name"
-                )
-            names.add(member.user)
-    return tuple(member for edge in edges.values() for member in edge.users)
-
-
-def user_name(index: int, users: int, *, prefix: str = "user") -> str:
+def user_name(index: int, users: int) -> str:
     """Return the name of user ``index`` of ``users``, with leading zeros so that names sort by number."""
-    return f"{prefix}-{index:0{max(3, len(str(users - 1)))}}"
+    return f"user-{index:0{max(3, len(str(users - 1)))}}"

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from fedbus.agents.core.schemas.events import RunDeleted, RunFinished, RunStarted
-from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus, find_data, stored_events
 from fedbus.bus.schemas.envelope import Stored
@@ -120,18 +119,6 @@ async def open_runs(bus: EventBus) -> dict[str, RunStarted]:
     ended = {data.run for data in events if isinstance(data, RunFinished)}
     starts = [data for data in events if isinstance(data, RunStarted)]
     return {started.run: started for started in starts if started.run not in ended}
-
-
-async def users_at_edges(bus: EventBus, started: RunStarted) -> int:
-    """Return how many of a run's users are at edge sites.
-
-    The result is 0 if the run's dataset was deleted or is damaged.
-    """
-    try:
-        dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
-    except FedbusError, ValueError:
-        return 0
-    return sum(bool(user.shard and user.shard.edge) for user in dataset.users)
 
 
 async def end_of(bus: EventBus, run: str) -> RunFinished | None:

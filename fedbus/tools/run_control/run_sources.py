@@ -45,7 +45,6 @@ class RunSources:
         held_out: dataset for evaluation. Default: the folder ``held_out`` next to ``users``, where ``fedbus data
             prepare`` writes it.
         partition: scheme that assigns examples to users, such as ``in-order`` or ``iid``.
-        edges: files ``site.json`` that describe edges. Their users also take part, and count in ``RunConfig.users``.
         code: the Python code of ``--code``, with which a simulation trains. If it defines the model, ``artifacts`` is
             not used.
         true_labels: those that replace the labels of the run's labeller.
@@ -57,8 +56,6 @@ class RunSources:
     users: Path = DEFAULT_USERS_DATA
     held_out: Path | None = None
     partition: str = SourcesSpec().partition
-    edges: tuple[Path, ...] = ()
-
     code: OwnCode | None = None
     true_labels: tuple[TrueLabel, ...] = ()
     complete_rows: bool = False

@@ -133,8 +133,6 @@ async def invited_names(bus: Bus | SiteDirectory, written: object) -> tuple[str,
         raise WrongUsageError("the run has no site", hint=hint)
     if refused := names.difference(valid):
         site = min(refused)
-        if site.endswith(".json") or "/" in site:
-            hint = "`sites` takes names; the file of an edge site belongs to `sources.sites`"
         raise WrongUsageError(_why_refused(site, invited.get(site)), hint=hint)
     return tuple(sorted(names))
 

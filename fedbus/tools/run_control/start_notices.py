@@ -17,16 +17,9 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import Objects
 from fedbus.tools.own_code.source import read_source
 from fedbus.tools.run_control.code_notices import code_notices
-from fedbus.tools.run_control.data_notices import DataNotice, data_notices, edge_notices
+from fedbus.tools.run_control.data_notices import DataNotice, data_notices
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_sources import (
-    AnySources,
-    DataForModel,
-    RunObjects,
-    RunSources,
-    SiteSources,
-    stored_dataset,
-)
+from fedbus.tools.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources
 from fedbus.tools.run_control.storage_notices import storage_notices
 
 
@@ -51,29 +44,24 @@ async def start_notices(
     manifest = await _manifest_of(sources, objects) if config.has_graph else None
     if isinstance(sources, RunObjects):
         model = await objects.info(sources.base_model) if objects is not None else None
-        dataset = await stored_dataset(sources, objects) if objects is not None else None
-        if model is None or dataset is None:
+        if model is None:
             return []
         parameters = model.size // 4  # A parameter is a float32.
-        has_edges = dataset.has_edges
-        notices = edge_notices(has_edges=has_edges)
+        notices = []
     elif isinstance(sources, SiteSources):
         # The examples stay at sites or with the visitors of a website, so there are no data to inspect.
         parameters = sources.manifest.trainable_count
-        has_edges = False
         notices = []
         if sources.code:
             notices += [DataNotice(text, is_warning=True) for text in code_notices(config, read_source(sources.code))]
     else:
         files = sources.data if isinstance(sources, DataForModel) else sources
-        has_edges = bool(files.edges)
         notices = data_notices(config, files)
         parameters = manifest.trainable_count if manifest else 0
     if config.protection is not None:
         # A run file is checked only when it starts, and the notices need valid terms.
         check_protection(config, create_strategy(config.strategy, config.strategy_settings))
-    # Edges send their labels in the clear. A protected run refuses them.
-    check_protected_start(config, parameters, has_edges=has_edges, max_upload=max_upload)
+    check_protected_start(config, parameters, max_upload=max_upload)
     if manifest:
         notices += [DataNotice(text, is_warning=True) for text in statistics_warnings(config, manifest)]
     if not is_simulated:

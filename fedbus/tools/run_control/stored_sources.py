@@ -30,6 +30,7 @@ from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
 from fedbus.bus.objects.store import SHORT_BYTES
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.recording.migration import edge_of
 from fedbus.bus.schemas.buckets import HELD_OUT, SHARED
 from fedbus.bus.schemas.invitations import holder_of
 from fedbus.bus.schemas.problems import describe_error
@@ -136,13 +137,18 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
     if config.population.keeps_examples:
         dataset = dataset.model_copy(update={"users": _real_users(config)})
         dataset_ref = await put_document(bus.objects, dataset)
+    if any(user.shard and edge_of(user.shard) for user in dataset.users):
+        raise DataMismatchError(
+            "the run's dataset has users at edge sites, which this version lacks",
+            hint="start a new run at sites that have joined with fedbus site join",
+        )
     if len(dataset.users) != config.users:
         raise DataMismatchError(
             f"the run's dataset has {len(dataset.users)} users, and its settings {config.users}",
             hint="to change the users, replace [objects] by files under [sources]",
         )
     parameters = base_model.size // np.float32().itemsize
-    check_protected_start(config, parameters, has_edges=dataset.has_edges)
+    check_protected_start(config, parameters)
     # Load the manifest only if the run uses a method, such as SCAFFOLD, that some models cannot train with.
     if depends_on_model(config):
         check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(artifacts)))
@@ -278,13 +284,9 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
     truth = {name: labels[np.asarray(indices)].tolist() for name, indices in zip(names, owned, strict=True)}
     dataset = RunDataset(
         classes=tuple(shared_data.classes),
-        users=(
-            *(
-                UserShard(user=name, shard=shard, photos=of_user)
-                for name, shard, of_user in zip(names, shards, photos, strict=True)
-            ),
-            # The shards of these users stay at their edge sites.
-            *read.at_edges,
+        users=tuple(
+            UserShard(user=name, shard=shard, photos=of_user)
+            for name, shard, of_user in zip(names, shards, photos, strict=True)
         ),
         held_out=await _put_labelled(bus, held_out, read.scored),
         unseen=read.unseen,

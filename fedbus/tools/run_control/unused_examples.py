@@ -32,24 +32,23 @@ def unused_in(folder: Path, chosen: PartitionChoice, seed: int) -> str:
 def _unused_in(folder: Path, changed_ns: int, chosen: PartitionChoice, seed: int) -> str:
     """Partition the dataset, and describe the rest. ``changed_ns`` only renews the cache after a change of the data."""
     dataset = Dataset(folder, manifest_in(folder))
-    owned = partition(dataset, *chosen, seed=seed) if chosen.users else []
+    owned = partition(dataset, *chosen, seed=seed)
     check_user_sizes(owned, dataset.manifest.form.nbytes)
-    return describe_unused(dataset, owned, chosen, "The run")
+    return describe_unused(dataset, owned, chosen)
 
 
-def describe_unused(dataset: Dataset, owned: Partition, chosen: PartitionChoice, subject: str) -> str:
+def describe_unused(dataset: Dataset, owned: Partition, chosen: PartitionChoice) -> str:
     """Return a sentence on the examples and classes that no user gets, or an empty text if all are used.
 
     Args:
         owned: the indices of each user's examples.
         chosen: the settings that gave ``owned``: the number of users, the examples of each, and the scheme.
-        subject: the beginning of the sentence, such as "The run".
     """
     manifest = dataset.manifest
     used = {index for indices in owned for index in indices}
     if len(used) == len(dataset):
         return ""
-    text = f"{subject} uses {len(used):,} of the {len(dataset):,} training examples of {manifest.name}"
+    text = f"The run uses {len(used):,} of the {len(dataset):,} training examples of {manifest.name}"
     lost = {entry.label for entry in manifest.entries} - {manifest.entries[index].label for index in used}
     lost_labels = sorted(filter(None, lost))
     # The labels of windows are tokens, and regression targets are numbers.

@@ -145,7 +145,7 @@ def simulate(
 
     Raises:
         DataMismatchError: data and model do not match.
-        SimulationRefusedError: the run cannot be labelled, or has users at edge sites, whose data stay there.
+        SimulationRefusedError: the run cannot be labelled.
         TrainingFunctionError: the run has a setting that the function ``options.train`` would not follow.
         FedbusError: artifacts or data are missing or damaged, or a setting is unknown.
     """
@@ -198,11 +198,6 @@ def _check_options(
         raise SimulationRefusedError("users without examples need a function that trains them", hint="pass train=…")
     if options.train is not None:
         check_function_settings(config)
-    if isinstance(sources, RunSources) and sources.edges:
-        raise SimulationRefusedError(
-            "the data of edge sites do not leave them, so they cannot take part in a simulation",
-            hint="simulate with the other users, or start a live run: fedbus run start",
-        )
 
 
 def _learner(

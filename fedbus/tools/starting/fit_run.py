@@ -49,8 +49,8 @@ def read_fit(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
 
 def _check_can_fit(request: RunRequest, name: FitName) -> None:
     """Refuse a second model, users who cannot compute sums, and a simulation without data."""
-    # The first four settings belong to a neural network or to custom code. Users at edges train on ordinary clients.
-    for field in (fields.ARTIFACTS, fields.CODE, fields.INITIAL, fields.PYTHON, fields.EDGES):
+    # These settings belong to a neural network or to custom code.
+    for field in (fields.ARTIFACTS, fields.CODE, fields.INITIAL, fields.PYTHON):
         if request.draft.is_on(field):
             raise WrongUsageError(f"the {name} model cannot have `{field.key}`", hint="leave one of them out")
     # A live run trains on native clients and browser tabs, unless it has sites.

@@ -176,8 +176,7 @@ class ServerData:
         examples = _count(draft, fields.EXAMPLES_PER_USER)
         # ``written`` returns a value as it was typed. For a setting that was left out, both sides are None.
         if users != draft.written(fields.USERS) or examples != draft.written(fields.EXAMPLES_PER_USER):
-            # A count is not a positive whole number. Either there are 0 users, because only edges train, or the value
-            # is invalid and is refused later.
+            # A count is not a positive whole number. It is refused later.
             return request
         written_scheme = draft.written(fields.PARTITION)
         scheme = None if written_scheme is None else str(written_scheme or "")

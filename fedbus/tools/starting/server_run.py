@@ -42,7 +42,7 @@ class RunOnServer:
         # Code that loads its data itself needs no dataset.
         if not (code and code.data):
             request = self._with_data(request)
-        request = replace(request, draft=convert_counts(request.draft, folder=request.folder))
+        request = replace(request, draft=convert_counts(request.draft))
 
         if request.draft.is_on(fields.FIT):
             training_folder = sources_in(request.draft, request.folder).users
@@ -88,17 +88,8 @@ class RunOnServer:
 
     def _with_data(self, request: RunRequest) -> RunRequest:
         """Return the request with prepared data, artifacts and a partition that suit each other."""
-        request = self._data.with_datasets(_without_sample_beside_edges(request))
+        request = self._data.with_datasets(request)
         return self._data.with_artifacts_and_partition(request)
-
-
-def _without_sample_beside_edges(request: RunRequest) -> RunRequest:
-    """Let only the users of edge sites train, unless the request asks for users or data on the server."""
-    draft = request.draft
-    edges = draft.get(fields.EDGES)
-    if not edges or fields.USERS in draft or fields.DATA in draft or STORED_OBJECTS in draft:
-        return request
-    return request.changed(fields.USERS.to(0))
 
 
 def check_sources(request: RunRequest) -> None:

@@ -39,8 +39,8 @@ from fedbus.tools.starting.request import RunRequest
 from fedbus.tools.starting.site_model import artifacts_for, dataset_fields
 from fedbus.tools.starting.workspace import Workspace
 
-_OF_SERVER_DATA = (fields.EXAMPLES_PER_USER, fields.DATA, fields.HELD_OUT, fields.PARTITION, fields.EDGES)
-"""Settings that describe examples on the server or on its edge servers, which a run at sites does not have."""
+_OF_SERVER_DATA = (fields.EXAMPLES_PER_USER, fields.DATA, fields.HELD_OUT, fields.PARTITION)
+"""Settings that describe examples on the server, which a run at sites does not have."""
 _TRAIN_ON_ALL = fields.TRAIN_ON.to("all")
 """Sites train on all examples by default, and not only on those that the current model gets wrong."""
 _SCHEMA_HINT = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"

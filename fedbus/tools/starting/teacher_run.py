@@ -28,7 +28,6 @@ _AT_SITES = "leave it out; each site names its photos in fedbus site join"
 _HINTS = {
     **dict.fromkeys((fields.SCHEMA, fields.ARTIFACTS, fields.CODE, fields.INITIAL, fields.PYTHON), _LABELLED),
     **dict.fromkeys((fields.DATA, fields.HELD_OUT, fields.EXAMPLES_PER_USER, fields.PARTITION), _AT_SITES),
-    fields.EDGES: _AT_SITES,
 }
 """The settings that such a run cannot have."""
 

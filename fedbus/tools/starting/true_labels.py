@@ -51,7 +51,7 @@ def with_true_labels(run: PreparedRun, note: Note, *, has_own_classes: bool = Fa
 def _note_surplus(run: PreparedRun, dataset: Dataset, note: Note) -> None:
     """Say if the chosen numbers of users and examples have no room for some true labels."""
     sources = run.files
-    if not sources.true_labels or sources.edges:
+    if not sources.true_labels:
         return
     owned = examples_of_users(dataset, run.config.users, run.config, sources)
     if surplus := {true.photo for true in sources.true_labels}.difference(*owned):

@@ -51,7 +51,7 @@ can itself be the median. A fixed limit therefore applies too. It is about the n
 MAX_TRUSTED = 2_000
 """Most trusted examples. The command computes their features before the run starts."""
 _TRUSTED_NEEDS = f"`sources.trusted` needs `visitors.places` and `strategy={CLASS_SUMS}`"
-_OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fields.PYTHON, fields.EDGES)
+_OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fields.PYTHON)
 """Sources that only other kinds of runs can use."""
 
 

@@ -179,12 +179,6 @@ def awaited_helper(name: str, problem: str) -> Obstacle:
     return Obstacle(kind="helper", who=name, problem=problem, advice=advice, command=command)
 
 
-def missing_edge(name: str) -> Obstacle:
-    """Describe an edge site without heartbeats, whose users have no labels yet."""
-    problem = f"edge site {name}, which has users of this run, is not connected"
-    return Obstacle(kind="edge", who=name, problem=problem, advice="start it there", command="fedbus site up")
-
-
 def failing_client(reason: str) -> Obstacle:
     """Describe the error of a client at a task that nobody has done since."""
     return Obstacle(

@@ -7,15 +7,11 @@ import contextlib
 from collections.abc import AsyncIterator, Collection, Mapping
 from pathlib import Path
 
-from pydantic import ValidationError
-
 from fedbus.agents.core.schemas.obstacles import Obstacle
-from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.heartbeats import CRASHED, DECLINED, FAILING, LEFT_OUT, OWN, SILENT, STORAGE, reasons_in
-from fedbus.agents.runtime.process import HEARTBEAT_S, edge_of
+from fedbus.agents.runtime.process import HEARTBEAT_S
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.payload import EDGE, GATEWAY
+from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.tools.run_control.site_lookup import SiteDirectory
 from fedbus.tools.status import advice
 from fedbus.tools.status.absent_sites import absent_users
@@ -46,8 +42,6 @@ class Diagnosis:
     def __init__(self, bus: Bus, liveness: Liveness) -> None:
         self._bus = bus
         self._letters = BlockingLetters(bus)
-        self._edges_of_users: dict[str, dict[str, str]] = {}
-        """By the digest of a dataset, the edge site of each user who has one."""
         self.liveness = liveness
         self.no_client = advice.NO_CLIENT
         self.logs: Mapping[str, Path] = {}
@@ -154,8 +148,6 @@ class Diagnosis:
             return waits
         if waits_for_first_round(view):
             return [advice.no_round(view.run)]
-        if view.unlabelled_users and self._has_listened:
-            waits += map(advice.missing_edge, await self._missing_edges(view))
         # Helpers and sites connect to a gateway. Without one, their absence is not their fault.
         if self.liveness.present(GATEWAY):
             waits += [advice.awaited_helper(name, line) for name, line in awaited_helpers(view).items()]
@@ -174,10 +166,9 @@ class Diagnosis:
         if not has_heard_all_gateways or waited_s < self.grace_s:
             return []
         clients = self.liveness.clients()
-        # The clients at the gateway of an edge site are not counted.
-        if clients == 0 and not self.liveness.present(EDGE):
+        if clients == 0:
             return [self.no_client]
-        if clients and clients == self.liveness.count(SILENT) and not self.liveness.present(EDGE):
+        if clients and clients == self.liveness.count(SILENT):
             return [advice.NO_RESPONDING_CLIENT]
         if clients and clients == self.liveness.count(f"{LEFT_OUT} {view.run}"):
             return [advice.NO_MASKING_CLIENT if view.has.helpers else advice.NO_WILLING_CLIENT]
@@ -186,21 +177,6 @@ class Diagnosis:
             if reason := reasons_in(beat.state, DECLINED).get(view.run):
                 return [advice.failing_client(reason)]
         return []
-
-    async def _missing_edges(self, view: RunView) -> list[str]:
-        """Return the edge sites that have users without labels and send no heartbeats."""
-        assert view.started is not None
-        ref = view.started.dataset
-        if ref.sha256 not in self._edges_of_users:
-            try:
-                users = RunDataset.model_validate_json(await self._bus.objects.get(ref)).users
-            except FedbusError, ValidationError:
-                # The labeller fails the run for that, with the reason.
-                return []
-            self._edges_of_users[ref.sha256] = {user.user: user.examples.edge for user in users if user.examples.edge}
-        waiting = {edge for user, edge in self._edges_of_users[ref.sha256].items() if user not in view.labelled}
-        running = {edge_of(beat.id) for beat in self.liveness.present(EDGE)}
-        return sorted(waiting - running)
 
 
 async def site_obstacles(bus: Bus | SiteDirectory, view: RunView) -> list[Obstacle]:

@@ -1,14 +1,11 @@
-"""Keep the NATS brokers of this machine running: a single one, the members of a cluster, or that of an edge site.
-
-An edge's broker connects to those of the hub as a NATS leaf node.
-"""
+"""Keep the NATS brokers of this machine running: a single one, or the members of a cluster."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 
 from fedbus.bus.broker.cluster import choose_members, store_of
@@ -27,7 +24,6 @@ from fedbus.bus.process.folder_format import read_format
 from fedbus.bus.process.tasks import background
 
 BROKER_FOLDER = "nats"
-EDGE_BROKER_FOLDER = "link"
 BROKER_PAUSE_S = 0.5
 """Seconds before a broker that exited is restarted, so that repeated exits do not keep a CPU busy."""
 log = logging.getLogger(__name__)
@@ -36,11 +32,11 @@ log = logging.getLogger(__name__)
 def check_brokers(store: Path, port: int = 0, cluster: int = 1) -> None:
     """Raise a FedbusError if brokers cannot start in the store of an instance. Change nothing.
 
-    A single broker, the members of a cluster and an edge's broker each have a folder, but share the other files.
+    A single broker and the members of a cluster each have a folder, but share the other files.
     """
     find_nats_server()
     read_format(store, STORE_FORMAT)
-    for folder in (*store.glob(f"{BROKER_FOLDER}*"), store / EDGE_BROKER_FOLDER):
+    for folder in store.glob(f"{BROKER_FOLDER}*"):
         asyncio.run(check_store_free(folder))
     if port:
         for index in range(cluster):
@@ -48,24 +44,18 @@ def check_brokers(store: Path, port: int = 0, cluster: int = 1) -> None:
 
 
 @contextlib.asynccontextmanager
-async def running_brokers(
-    store: Path, port: int, passwords: Mapping[str, str], cluster: int, edges: tuple[str, int] | None
-) -> AsyncIterator[str]:
+async def running_brokers(store: Path, port: int, passwords: Mapping[str, str], cluster: int) -> AsyncIterator[str]:
     """Run ``cluster`` brokers until the end of the block, and yield their URLs, separated by commas.
 
-    ``keep_broker`` describes the other arguments. The ports in ``port`` and ``edges`` are those of the first broker,
-    and further brokers take the following ones. If ``port`` is 0, each picks a free port.
+    ``keep_broker`` describes the other arguments. The first broker takes ``port``, and further brokers take the
+    following ones. If ``port`` is 0, each picks a free port.
     """
     async with contextlib.AsyncExitStack() as stack:
         urls = []
         for index, member in enumerate(choose_members(cluster)):
             ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
             broker_port = port + index if port else 0
-            edges_address = None
-            if edges is not None:
-                edges_host, first_edges_port = edges
-                edges_address = (edges_host, first_edges_port + index)
-            running = keep_broker(store_of(store, member), broker_port, passwords, ready, member, edges=edges_address)
+            running = keep_broker(store_of(store, member), broker_port, passwords, ready, member)
             await stack.enter_async_context(background(running))
             urls.append((await ready).url)
         yield ",".join(urls)
@@ -77,9 +67,6 @@ async def keep_broker(
     passwords: Mapping[str, str],
     ready: asyncio.Future[EmbeddedServer],
     member: Member | None = None,
-    *,
-    edges: tuple[str, int] | None = None,
-    hubs: Sequence[str] = (),
 ) -> None:
     """Run a broker, and restart it on the same port when it exits.
 
@@ -90,17 +77,13 @@ async def keep_broker(
         ready: gets the broker when it has started for the first time. If this first start fails, ``ready`` gets the
             error, and the function returns.
         member: the broker's settings in a cluster, or None for a single broker.
-        edges: address and port where brokers of edge sites may connect.
-        hubs: URLs of the hub's brokers, if this broker belongs to an edge site.
 
     Raises:
         FedbusError: the broker could not be restarted.
     """
     while True:
         try:
-            async with embedded_server(
-                store, port=port, passwords=passwords, member=member, edges=edges, hubs=hubs
-            ) as server:
+            async with embedded_server(store, port=port, passwords=passwords, member=member) as server:
                 port = server.port
                 if not ready.done():
                     ready.set_result(server)

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import os
 import secrets
-import socket
 from collections import ChainMap
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
@@ -26,12 +25,11 @@ from fedbus.agents.runtime.network import note_own_gateway
 from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.free_port import check_port_free
-from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.folder_format import NUMBER_FILE
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR
+from fedbus.bus.schemas.payload import GATEWAY, OPERATOR
 from fedbus.tools.system import AGENTS
 from fedbus.tools.system.brokers import BROKER_FOLDER, check_brokers, running_brokers
 from fedbus.tools.system.client_mix import ClientMix
@@ -68,7 +66,6 @@ class System:
         metrics_port: port on which the first agent serves its metrics. The other agents use the ports after it, in the
             order of ``agents``. 0 picks free ports, ``None`` serves no metrics.
         agents: names of the agents' processes: ``AGENTS``, and ``aggregator-2`` and so on with several aggregators.
-        role: role with which all agents log in at the broker. If it is empty, each agent logs in with its own role.
     """
 
     connection: InstanceInfo
@@ -78,7 +75,6 @@ class System:
     environment: dict[str, str]
     metrics_port: int | None = None
     agents: Sequence[str] = AGENTS
-    role: str = ""
 
     def agent(self, name: str) -> Command:
         """Return the command for one of the ``agents``."""
@@ -86,7 +82,7 @@ class System:
         argv = (*OWN, f"fedbus.agents.{role}")
         # A ChainMap refers to `self.environment`, so a restarted agent gets variables set after its first start.
         environment = ChainMap(
-            self.connection.env(self.role or role), {"FEDBUS_METRICS_PORT": self._port_of(name)}, self.environment
+            self.connection.env(role), {"FEDBUS_METRICS_PORT": self._port_of(name)}, self.environment
         )
         return Command(name, argv, self.logs / f"{name}.log", environment)
 
@@ -220,7 +216,6 @@ def check_start(
     host: str = "127.0.0.1",
     nats_port: int = 0,
     cluster: int = 1,
-    edges_port: int | None = None,
     metrics_ports: Sequence[int] = (),
 ) -> None:
     """Raise those errors of ``running_system`` that can be known in advance. Call it before anything is written."""
@@ -229,9 +224,6 @@ def check_start(
     check_brokers(store, nats_port, cluster)
     if gateway_port:
         check_port_free(host, gateway_port, hint=_OTHER_PORT)
-    if edges_port:
-        for index in range(cluster):
-            check_port_free(host, edges_port + index, hint="choose another port with --sites")
     for port in metrics_ports:
         hint = f"choose another --metrics-port; it needs {len(metrics_ports)} free ports in a row"
         check_port_free(metrics_host(), port, hint=hint)
@@ -248,7 +240,6 @@ async def running_system(
     agreed: InstanceInfo | None = None,
     metrics_port: int | None = None,
     cluster: int = 1,
-    edges_port: int | None = None,
     aggregators: int = 1,
     agents: Sequence[str] = AGENTS,
 ) -> AsyncIterator[System]:
@@ -265,8 +256,6 @@ async def running_system(
         metrics_port: see ``System``. Only ``check_start`` checks that these ports are free.
         cluster: number of brokers. Each stores every stream, unless ``FEDBUS_REPLICAS`` sets another number of copies.
             The first broker uses ``nats_port``, and the others use the ports after it.
-        edges_port: port on ``host`` where brokers of edge sites may connect to the first broker. The other brokers of a
-            cluster use the ports after it. Without it, no edge site can connect.
         aggregators: number of aggregators, which split the work of large rounds.
         agents: the agents to start. Without the gateway, the caller runs one itself.
 
@@ -289,10 +278,9 @@ async def running_system(
     earlier_token = agreed.join_token if agreed else ""
     join_token = os.environ.get("FEDBUS_GATEWAY_JOIN_TOKEN") or earlier_token or secrets.token_urlsafe(16)
     passwords = new_passwords(agreed.passwords if agreed else None)
-    edges = None if edges_port is None else (host, edges_port)
     async with (
         launcher() as children,
-        running_brokers(store / BROKER_FOLDER, nats_port, passwords, cluster, edges) as nats_url,
+        running_brokers(store / BROKER_FOLDER, nats_port, passwords, cluster) as nats_url,
     ):
         environment = gateway_environment(store, host, gateway_port)
         connection = InstanceInfo(nats_url=nats_url, passwords=passwords, join_token=join_token)
@@ -305,23 +293,12 @@ async def running_system(
             if is_traced:
                 argv = (*OWN, "fedbus.tools.cli", "export", "--to", "otel")
                 processes.start(Command("traces", argv, logs / "traces.log", connection.env(OPERATOR)))
-            system.connection = system.connection.model_copy(update={"hub": _hub_addresses(connection, edges, cluster)})
             if GATEWAY not in agents:
                 yield system
                 return
             async with background(system.start_helper_when_needed()):
                 await system.find_gateway()
                 yield system
-
-
-def _hub_addresses(connection: InstanceInfo, edges: tuple[str, int] | None, cluster: int) -> str:
-    """Return the URLs, with login, to which the brokers of edge sites connect. Return an empty string without edges."""
-    if edges is None:
-        return ""
-    host, first_port = edges
-    if host in ("0.0.0.0", "::"):
-        host = socket.gethostname()
-    return ",".join(hub_url(host, first_port + index, connection.passwords[EDGE]) for index in range(cluster))
 
 
 async def _gateway_url(url_file: Path, logs: Path) -> str:

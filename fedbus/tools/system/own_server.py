@@ -28,6 +28,8 @@ NEXT_CONFIG = "separate_accounts.conf"
 before that."""
 HELPER_FILE = "helper.env"
 """File with the token of the operator's own helper."""
+_ALL_ROLES = (*ROLES, "site")
+"""The roles that an unedited config can have. Earlier versions had one for edge sites, which an update drops."""
 _NUMBER_LINE = re.compile(r"^# fedbus format (\d+)$", re.MULTILINE)
 _CLUSTER_BLOCK = re.compile(r"^cluster: .*\n", re.MULTILINE)
 _BLOCK_NAME = re.compile(r'^"?([\w-]+)', re.MULTILINE)
@@ -82,7 +84,7 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
         has_hosts = all(f"@{host.strip()}:" in routes for host in cluster)
         if not (has_hosts and _is_unedited(earlier, kept, account_name)):
             raise _exists_error(config)
-        passwords |= kept
+        passwords = new_passwords(kept)
     if account_name:
         texts = {config: added_accounts(account_name, passwords)}
     elif earlier.startswith("authorization:"):
@@ -122,7 +124,7 @@ def _login_pattern(role: str) -> str:
 def _passwords_in(folder: Path) -> dict[str, str]:
     """Return the passwords in the files ROLE.env. An earlier version may have had fewer roles."""
     passwords = {}
-    for role in ROLES:
+    for role in _ALL_ROLES:
         path = folder / f"{role}.env"
         if path.exists() and (login := re.match(_login_pattern(role), path.read_text())):
             passwords[role] = login[1]
@@ -134,7 +136,7 @@ def _is_unedited(config: str, passwords: Mapping[str, str], account_name: str) -
     logins = _CLUSTER_BLOCK.sub("", config)
     own_blocks = {"authorization", "accounts"}
     if account_name:
-        own_blocks = {account_name, *(f"{account_name}_{role}" for role in ROLES)}
+        own_blocks = {account_name, *(f"{account_name}_{role}" for role in _ALL_ROLES)}
     users = set(_USER_NAME.findall(logins))
     has_passwords = all(user in passwords and f'"{passwords[user]}"' in logins for user in users)
     return bool(users) and has_passwords and set(_BLOCK_NAME.findall(logins)) <= own_blocks

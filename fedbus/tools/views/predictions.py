@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.core.views.best import ScoredRound, best_round
+from fedbus.bus.recording.migration import edge_of
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 
@@ -81,9 +82,9 @@ def predictions_of(events: Sequence[Payload], model: str, hostile: Collection[st
 def _has_examples_on_server(task: TaskAssigned) -> bool:
     """Return whether the server stores the task's examples (its shard).
 
-    They can instead stay on one client, the task's ``holder``, or in the folder of its ``edge``.
+    They can instead stay on one client, the task's ``holder``, or at an earlier version's edge site.
     """
-    return task.shard is not None and not task.holder and not task.shard.edge
+    return task.shard is not None and not task.holder and not edge_of(task.shard)
 
 
 def compared(before: Predictions, after: Predictions) -> list[Compared]:

@@ -15,21 +15,18 @@ from nats.js.api import ConsumerConfig
 
 from fedbus.agents.core.schemas.events import ROLES, Heartbeat, Progress, RoundStarted, SitesSeen
 from fedbus.bus.broker import accounts, server
-from fedbus.bus.broker.cluster import EmbeddedCluster, choose_members, embedded_cluster, free_ports
-from fedbus.bus.broker.leaf import hub_url
-from fedbus.bus.broker.server import embedded_server
+from fedbus.bus.broker.cluster import EmbeddedCluster, choose_members, embedded_cluster
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.broker.topology import STREAMS
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.buckets import BUCKETS, EVENT_KEY_SUBJECT
-from fedbus.bus.schemas.payload import EDGE, OPERATOR
+from fedbus.bus.schemas.payload import OPERATOR
 from tests.conftest import wait_for
 
 HOSTILE = [role for role in ROLES if role != OPERATOR]
 NAMES = [str(stream.name) for stream in STREAMS]
 API = "$JS.API"
-EDGE_BROKER = "broker-of-an-edge"
 
 
 def attempts(role: str) -> dict[str, tuple[str, dict | None]]:
@@ -150,21 +147,9 @@ async def _reaches_streams(client: Client) -> bool:
 @contextlib.asynccontextmanager
 async def scene_of(role: str, folder: Path, brokers: int = 1) -> AsyncIterator[Scene]:
     passwords = accounts.new_passwords()
-    if role != EDGE_BROKER:
-        async with (
-            embedded_cluster(folder / "hub", choose_members(brokers), passwords=passwords) as hub,
-            scene(hub, hub.settings_for(role), role) as found,
-        ):
-            yield found
-        return
-    (port,) = free_ports(1)
     async with (
-        embedded_server(folder / "hub", passwords=passwords, edges=("127.0.0.1", port)) as single,
-        # This broker of an edge allows everything.
-        embedded_server(folder / "edge", hubs=[hub_url("127.0.0.1", port, passwords[EDGE])]) as edge,
-        scene(
-            EmbeddedCluster([single]), edge.settings.model_copy(update={"inbox_prefix": inbox_prefix(EDGE)}), EDGE
-        ) as found,
+        embedded_cluster(folder / "hub", choose_members(brokers), passwords=passwords) as hub,
+        scene(hub, hub.settings_for(role), role) as found,
     ):
         yield found
 
@@ -176,13 +161,10 @@ async def check_replies(scene: Scene) -> None:
     taking = f"{API}.CONSUMER.MSG.NEXT.EVENTS.{victim_of(scene.role)}", {"batch": 1}
     for name, (subject, body) in {**attempts(scene.role), "take another's event": taking}.items():
         await scene.by_every_route(subject, body)
-        if scene.role == EDGE:
-            await scene.by_every_route(subject.replace(API, "$JS.hub.API"), body)
-            await scene.by_every_route(subject.replace(".CREATE.", ".DURABLE.CREATE."), body)
         assert await scene.state() == before, name
 
 
-@pytest.mark.parametrize("role", [*HOSTILE, EDGE_BROKER])
+@pytest.mark.parametrize("role", HOSTILE)
 async def test_no_reply_reaches_what_a_login_may_not_write(role: str, tmp_path: Path) -> None:
     async with scene_of(role, tmp_path) as scene:
         await check_replies(scene)
@@ -238,7 +220,7 @@ async def test_a_push_consumer_reaches_only_the_consumers_of_others(role: str, t
         await wait_for(has_lost_its_event)
 
 
-@pytest.mark.parametrize("role", [*HOSTILE, EDGE_BROKER])
+@pytest.mark.parametrize("role", HOSTILE)
 async def test_only_the_gateway_learns_the_subjects_of_the_audit_trail(role: str, tmp_path: Path) -> None:
     async with scene_of(role, tmp_path) as scene:
         info = await scene.request(f"{API}.STREAM.INFO.AUDIT", {"subjects_filter": ">"})
@@ -262,12 +244,11 @@ async def test_live_messages_reach_their_subscribers_once(guarded: server.Embedd
             await bus.connection.wait_until_processed()
         await buses["gateway"].publish_live(SitesSeen(sites=()))
         await buses["gateway"].publish_live(progress)
-        await buses[EDGE].publish_live(progress.model_copy(update={"user": "bo"}))
         for role, bus in buses.items():
             await bus.publish_live(Heartbeat(role=role, id="1", time="2026-01-01T00:00:00Z", uptime_s=1))
-        expected = {role: ["progress.run.1.bo", *(f"hb.{sender}.1" for sender in ROLES)] for role in ROLES}
+        expected = {role: ["progress.run.1.al", *(f"hb.{sender}.1" for sender in ROLES)] for role in ROLES}
         for role in ROLES:
-            expected[role] += ["sites"] * (role in (OPERATOR, "gateway")) + ["progress.run.1.al"] * (role != EDGE)
+            expected[role] += ["sites"] * (role in (OPERATOR, "gateway"))
         await wait_for(lambda: all(len(heard[role]) >= len(expected[role]) for role in ROLES))
         assert {role: sorted(heard[role]) for role in ROLES} == {role: sorted(expected[role]) for role in ROLES}
 

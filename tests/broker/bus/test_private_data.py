@@ -14,7 +14,7 @@ from fedbus.bus.errors import ConflictingEventError, ObjectMissingError, Permiss
 from fedbus.bus.interface import stored_events
 from fedbus.bus.recording.files import record
 from fedbus.bus.schemas.buckets import BUCKETS, SITE_RESULTS, UPDATES, stream_of
-from fedbus.bus.schemas.payload import EDGE, OPERATOR
+from fedbus.bus.schemas.payload import OPERATOR, READER
 from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.tools.run_control.run_lookup import events_so_far
 from tests.broker.bus.test_permissions import logged_in
@@ -114,10 +114,10 @@ async def test_private_fields_do_not_fit_another_event(guarded: EmbeddedServer, 
 async def test_a_login_is_refused_work_for_which_it_reads_too_little(guarded: EmbeddedServer, tmp_path) -> None:
     async with Bus.connect(guarded.settings_for("gateway"), name="gateway") as gateway:
         await gateway.publish_many(figures_of_a_site("blank"))
-    async with Bus.connect(guarded.settings_for(EDGE), name="edge") as edge:
+    async with Bus.connect(guarded.settings_for(READER), name="reader") as reader:
         with pytest.raises(PermissionDeniedError):
-            await record(edge, "blank", tmp_path / "blank.jsonl")
-        for refused in (events_so_far(edge, "blank"), edge.tokens.all(), anext(edge.delete_expired_objects(0))):
+            await record(reader, "blank", tmp_path / "blank.jsonl")
+        for refused in (events_so_far(reader, "blank"), reader.tokens.all(), anext(reader.delete_expired_objects(0))):
             with pytest.raises(PermissionDeniedError):
                 await refused
 

@@ -1,7 +1,6 @@
 """Differently named programs share the login ``reader``, and each keeps its own consumer."""
 
 import asyncio
-import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -9,16 +8,13 @@ import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.accounts import new_passwords
-from fedbus.bus.broker.permissions import READER_CONSUMERS, denied_subjects, writable_subjects
+from fedbus.bus.broker.permissions import READER_CONSUMERS
 from fedbus.bus.broker.reader_consumers import TooManyReadersError
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
-from fedbus.bus.schemas.payload import EDGE, READER
+from fedbus.bus.schemas.payload import READER
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS
 from fedbus.bus.workers.retry_requests import RetryConsumer
-
-MAX_LEAF_LINE_BYTES = 64 * 1024
-"""Longest line of the protocol that nats-server accepts from another broker."""
 
 
 @pytest.fixture
@@ -80,8 +76,3 @@ async def test_a_name_beyond_the_limit_is_refused_until_a_consumer_is_deleted(bu
     await reader.connection.js.delete_consumer(EVENT_STREAM, "reader_7")
     assert await consumer_of(reader, "mail") == "reader_1"
     assert await consumer_of(reader, "chat") == "reader_7"
-
-
-def test_the_permissions_of_an_edge_leave_room_for_further_roles() -> None:
-    permissions = json.dumps([*writable_subjects(EDGE), *denied_subjects(EDGE)])
-    assert len(permissions) < MAX_LEAF_LINE_BYTES * 0.6

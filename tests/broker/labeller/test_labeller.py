@@ -30,7 +30,6 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.user_dataset import decode_examples, encode_examples
 from fedbus.tools.run_control.data_checks import DataMismatchError
-from fedbus.tools.run_control.edge_setup import make_edge
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from tests.conftest import wait_for
@@ -83,24 +82,6 @@ async def test_the_provider_truth_gives_true_labels_with_random_errors(bus: Bus,
     assert found[user.user].shard == user.shard
     assert found[user.user].labels == simulated_labels(truth[user.user], 10, error_rate=0.05, seed=11, user=user.user)
     assert found[user.user].provider == "truth"
-
-
-async def test_a_run_fails_with_the_reason_if_its_site_has_lost_examples(
-    bus: Bus, unique_run: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-):
-    site = f"site{unique_run[-8:]}"
-    labelled = make_edge(site, load_dataset(DEFAULT_USERS_DATA), [[0, 1], [2]], tmp_path)
-    monkeypatch.setenv("FEDBUS_SITE_FOLDER", str(tmp_path))
-    sources = RunSources(edges=(tmp_path,))
-    async with background(serve(bus, asyncio.Event())):
-        await start_run(bus, unique_run, labelling(3, 2), sources)
-        # The third user belongs to the hub, whose labeller does not run here.
-        assert set(await wait_for(lambda: all_labelled(bus, unique_run, 2))) == {f"{site}-000", f"{site}-001"}
-        (tmp_path / labelled.users[0].shard.name).unlink()
-        await start_run(bus, f"{unique_run}-lost", labelling(3, 2), sources)
-        finished = await ended(bus, f"{unique_run}-lost")
-    assert finished.status == "failed"
-    assert f"site {site} has no examples" in finished.reason
 
 
 @pytest.mark.parametrize("which", ["users", "held_out"])

@@ -16,7 +16,6 @@ import yaml
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime import process as shell
 from fedbus.bus.broker.server import STOP_S, find_nats_server
-from fedbus.bus.schemas.payload import EDGE
 from fedbus.tools.system import AGENTS, processes
 from fedbus.tools.system.own_server import CONFIG, write_logins
 from tests.support.folders import names_in
@@ -155,8 +154,7 @@ def test_compose_reads_the_logins_that_nats_config_writes(tmp_path: Path) -> Non
     files = [service["env_file"] for service in SERVICES.values() if "env_file" in service]
     read = [Path(file).name for file in files]
     read += [Path(entry["source"]).name for entry in SERVICES["nats"]["volumes"] if LOGINS in str(entry)]
-    # Edge sites run on other machines.
-    assert set(read) == set(names_in(tmp_path)) - {f"{EDGE}.env", "reader.env"}
+    assert set(read) == set(names_in(tmp_path)) - {"reader.env"}
 
 
 def test_nats_server_accepts_the_config_with_the_logins(tmp_path: Path) -> None:

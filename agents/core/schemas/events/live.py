@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.events.base import AGGREGATOR, RoundToken, RunTo
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.results import Count, Loss
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
-from fedbus.bus.schemas.payload import EDGE, EVERY_ROLE, GATEWAY, Live, Token
+from fedbus.bus.schemas.payload import EVERY_ROLE, GATEWAY, Live, Token
 from fedbus.bus.schemas.values import Frozen, Name, Ref, optional
 
 
@@ -18,7 +18,7 @@ class Progress(Live):
     """A client reports how far it is with a task. The gateway publishes this several times a task."""
 
     TYPE = "progress"
-    PUBLISHERS = (GATEWAY, EDGE)
+    PUBLISHERS = (GATEWAY,)
     run: RunToken = Field(description="name of the run")
     round: RoundToken = Field(description="number of the round, from 1")
     user: UserToken = Field(description="name of the user whose examples the task trains on")

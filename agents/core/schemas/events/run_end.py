@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.class_sums import ClassIndices
 from fedbus.agents.core.schemas.events.base import DISPATCHER, LABELLER, UserToken
 from fedbus.agents.core.schemas.results import OpenRun
 from fedbus.bus.schemas.audit import Person
-from fedbus.bus.schemas.payload import EDGE, OPERATOR, Payload
+from fedbus.bus.schemas.payload import OPERATOR, Payload
 from fedbus.bus.schemas.values import Name, Ref, RoundNumber, ShortText, optional
 
 MAX_OPEN_RUNS = 400
@@ -22,7 +22,7 @@ class RunFinished(Payload):
     """The run ended. Later events of the run have no effect."""
 
     TYPE = "run.finished"
-    PUBLISHERS = (OPERATOR, LABELLER, DISPATCHER, EDGE)
+    PUBLISHERS = (OPERATOR, LABELLER, DISPATCHER)
     status: Literal["completed", "failed", "cancelled"] = Field(
         description="completed: all rounds have a model; failed: the run cannot go on; cancelled: an operator ended it"
     )

@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.results import Count, DroppedImage, ForkedFrom, 
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, RunConfig
 from fedbus.agents.core.schemas.run_dataset import Findings, PartitionName, RunDataset
 from fedbus.bus.schemas.audit import Person
-from fedbus.bus.schemas.payload import BULK, EDGE, GATEWAY, OPERATOR, Document, Payload, Token
+from fedbus.bus.schemas.payload import BULK, GATEWAY, OPERATOR, Document, Payload, Token
 from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER, MAX_SIMULATED_USERS, Name, Ref, Sha256, ShortText, optional
 from fedbus.data.labeller_score import LabellerScore
 
@@ -90,7 +90,7 @@ class ImagesLabelled(Payload):
     """The examples of one user were labelled. Examples without a usable label are dropped from training."""
 
     TYPE = "images.labelled"
-    PUBLISHERS = (LABELLER, EDGE)
+    PUBLISHERS = (LABELLER,)
     user: UserToken = Field(description="name of the user whose examples were labelled")
     shard: Annotated[Ref, BULK] = Field(description="safetensors object with the user's examples")
     labels: Annotated[tuple[int | None, ...], Field(max_length=MAX_EXAMPLES_PER_USER), FailFast()] = Field(

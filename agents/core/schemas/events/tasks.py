@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.protection import RoundProtection, Seals
 from fedbus.agents.core.schemas.results import UpdateMetrics, UploadTimings, blank_metrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.buckets import UPDATES
-from fedbus.bus.schemas.payload import BULK, EDGE, GATEWAY, OPERATOR, Document, Token
+from fedbus.bus.schemas.payload import BULK, GATEWAY, OPERATOR, Document, Token
 from fedbus.bus.schemas.values import (
     MAX_EXAMPLES_PER_USER,
     MAX_SIMULATED_USERS,
@@ -172,7 +172,7 @@ class UpdateSubmitted(UserPayload):
     """
 
     TYPE = "update.submitted"
-    PUBLISHERS = (GATEWAY, EDGE)
+    PUBLISHERS = (GATEWAY,)
     base_model: Sha256 = Field(description="SHA-256 of the model that the client trained from")
     update: Ref | RefWithin = Field(description="the encoded update, as an object or as a part of one")
     encoding: str = Field(max_length=32, description="encoding of the update's values, such as float32")
@@ -225,7 +225,7 @@ class UpdateRejected(UserPayload):
     """
 
     TYPE = "update.rejected"
-    PUBLISHERS = (AGGREGATOR, GATEWAY, EDGE)
+    PUBLISHERS = (AGGREGATOR, GATEWAY)
     attempt: Annotated[Name, Token("name of the rejected attempt")] = Field(
         description="name of the rejected attempt, because one task can have several"
     )

@@ -123,7 +123,7 @@ export type Receipt = Checked<typeof Receipt>;
 
 /** One reason why a run cannot go on or cannot end. */
 export const Obstacle = record({
-  kind: literal('broker', 'storage', 'agent', 'event', 'labelling', 'client', 'helper', 'edge', 'site', 'start'),
+  kind: literal('broker', 'storage', 'agent', 'event', 'labelling', 'client', 'helper', 'site', 'start'),
   problem: text(),
   reason: withDefault(text(), ''),
   advice: withDefault(text(), ''),

@@ -11,6 +11,7 @@ from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.bus.recording.migration import edge_of
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.tools.analysis.replay.outcome import Replay
 from fedbus.tools.analysis.replay.recorded import Objects
@@ -67,7 +68,7 @@ class LabellerReplay:
 
     def _labels(self, data: ImagesLabelled) -> UserLabels:
         """Derive a user's labels from the true ones if they are at hand, or else from the reconstructed raw labels."""
-        if self._started.config.labelling.provider != "truth" or self._truth is None or data.shard.edge:
+        if self._started.config.labelling.provider != "truth" or self._truth is None or edge_of(data.shard):
             return settle(reconstruct_raw_labels(data, self._dataset.classes), self._matcher)
         if self._labeller is None:
             self._labeller = SimulatedLabeller(

@@ -81,7 +81,6 @@ _REMOTE_LABELLER = "openai"
 
 # ``default_text`` only changes how --help describes a default, because the demo chooses its defaults to suit the model.
 @with_settings(
-    without=["sources.sites"],
     strategy={"default_text": "fedavg, or one that forgets less for a head that knows ImageNet"},
     encoding={"default_text": f"float32, or {ENCODING} in rows of a head that knows ImageNet"},
     corrections={"default_text": "exact, or fastest for a ViT that knows ImageNet"},

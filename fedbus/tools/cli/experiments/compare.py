@@ -37,8 +37,8 @@ METHOD = (
 )
 
 
-# Edge sites (``sources.sites``) cannot be simulated, and the command chooses seeds and strategies itself.
-@with_settings(has_code=True, without=["sources.sites", "seed", "strategy", "strategy_settings"])
+# The command chooses seeds and strategies itself.
+@with_settings(has_code=True, without=["seed", "strategy", "strategy_settings"])
 def compare(
     first: Annotated[str, typer.Argument(metavar="A", help=f"A method: {METHOD}.")],
     second: Annotated[str, typer.Argument(metavar="B", help="The method to compare it with.")],

@@ -29,7 +29,7 @@ from fedbus.tools.experiments.shown import choose_measure
 from fedbus.tools.experiments.sides import EXPERIMENTS, RUNS
 
 
-@with_settings(has_code=True, without=["sources.sites"])
+@with_settings(has_code=True)
 def cross_validate(
     folds: Annotated[
         str,

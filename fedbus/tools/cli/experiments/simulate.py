@@ -86,9 +86,8 @@ IncludedObjects = Annotated[
 ]
 
 
-# ``sources.sites`` is left out, because it names users on other machines.
 @claims("out")
-@with_settings(has_code=True, without=["sources.sites"])
+@with_settings(has_code=True)
 def simulate_command(
     workers: Workers = None,
     cluster: ClusterAddress = None,

@@ -34,7 +34,7 @@ from fedbus.tools.cli.shared.listed_runs import ListedRun, read_summaries
 from fedbus.tools.cli.shared.shared_options import RunArgument
 from fedbus.tools.cli.shared.token_options import for_researchers
 from fedbus.tools.run_control.inheritance import without_derived
-from fedbus.tools.run_control.run_lookup import events_so_far, users_at_edges
+from fedbus.tools.run_control.run_lookup import events_so_far
 from fedbus.tools.views.own_labeller import own_labeller_of
 
 _SHOWN_VISITORS = 50
@@ -156,7 +156,7 @@ def _why_result(summary: ListedRun, result: RunResult) -> str:
 
 async def _setting_rows(bus: EventBus, started: RunStarted) -> dict[str, str]:
     config = started.config
-    rows = {"users": f"{await _users_row(bus, started)}, {config.fraction:.0%} per round"}
+    rows = {"users": f"{config.users} with {examples_per_user(started)}, {config.fraction:.0%} per round"}
     if started.partition:
         rows["partition"] = started.partition
     rows |= _closing(config)
@@ -247,16 +247,6 @@ async def _labels_row(bus: EventBus, started: RunStarted) -> str:
     if labelling.provider == "truth" and labelling.error_rate:
         return f"truth, {100 * labelling.error_rate:.3g}% wrong on purpose"
     return labelling.provider
-
-
-async def _users_row(bus: EventBus, started: RunStarted) -> str:
-    """Count the simulated users, and those at edges."""
-    at_edges = await users_at_edges(bus, started)
-    simulated = started.config.users - at_edges
-    parts = [f"{simulated} with {examples_per_user(started)}"] if simulated else []
-    if at_edges:
-        parts.append(f"{at_edges} at edge sites")
-    return " and ".join(parts)
 
 
 async def _privacy_rows(bus: EventBus, run: str) -> dict[str, str]:

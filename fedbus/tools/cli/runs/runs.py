@@ -1,7 +1,4 @@
-"""Start work on a running fedbus: a run with ``fedbus run start``, or one of its rounds with ``fedbus round start``.
-
-``--sites`` names invited sites. ``--site`` names an edge, whose users join the simulated ones.
-"""
+"""Start work on a running fedbus: a run with ``fedbus run start``, or one of its rounds with ``fedbus round start``."""
 
 from __future__ import annotations
 
@@ -15,7 +12,6 @@ import typer
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.runtime.location import EDGE_FILE
 from fedbus.agents.runtime.public_runs import missing_defence
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
@@ -38,7 +34,7 @@ from fedbus.tools.cli.watching.stall_diagnosis import report_if_not_started
 from fedbus.tools.run_control.from_run import Successor
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import begin_round, begin_run, check_free, new_run_name, round_to_request
-from fedbus.tools.run_control.run_lookup import end_of, find_run, users_at_edges
+from fedbus.tools.run_control.run_lookup import end_of, find_run
 from fedbus.tools.run_control.run_models import RoundChoice
 from fedbus.tools.run_control.site_start import adapted_to_sites
 from fedbus.tools.run_control.start_notices import start_notices
@@ -51,15 +47,8 @@ _QUORUM = all_settings()["quorum.fraction"]
 round_app = typer.Typer(no_args_is_help=True, help="Start rounds of a run.")
 
 
-# ``users`` is overridden, so that a run of only edge sites can set it to 0.
 @for_researchers
-@with_settings(
-    has_sites=True,
-    users={
-        "limits": {"ge": 0, "le": MAX_USERS},
-        "help": "Number of simulated users. Those of edge sites come in addition.",
-    },
-)
+@with_settings(has_sites=True, users={"limits": {"ge": 1, "le": MAX_USERS}})
 def run_start(
     name: RunName = "",
     start_round: Annotated[bool, typer.Option("--start-round", help="Start round 1 too.")] = False,
@@ -83,8 +72,6 @@ def run_start(
     if from_run:
         asyncio.run(_start_from(options, run, from_run, choice, start_round))
         return
-    for edge in options["site"] or ():
-        _check_is_edge_file(edge)
     request = request_of(options, config_file)
     has_sites = request.draft.is_on(fields.SITES)
     if researchers_address() and not has_sites:
@@ -93,13 +80,6 @@ def run_start(
     if is_raw(request.source(fields.DATA)) or has_sites or fields.VISITORS in request.draft:
         request = asyncio.run(_checked(run, request))
     asyncio.run(_run_start(run, prepare_in_terminal(request), start_round))
-
-
-def _check_is_edge_file(path: Path) -> None:
-    """Refuse a bare name for ``--site``, which is easily confused with ``--sites``."""
-    is_bare_name = path.stem == str(path)
-    if is_bare_name and not (path.is_file() or (path / EDGE_FILE).exists()):
-        raise typer.BadParameter(f"--site takes the file of an edge site; for invited sites, use --sites {path}")
 
 
 async def _checked(run: str, request: RunRequest) -> RunRequest:
@@ -139,7 +119,7 @@ async def _begin(
         await _print_origin(bus, run, successor)
     # A fit has no strategy.
     method = f"{config.fit_in_words} from sums" if config.fit else config.strategy
-    console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
+    console.print(f"{run}: {_describe_users(started)}, {config.rounds_in_words}, {method}")
     if config.population.shares_model:
         origin = "http://localhost:8000" if await missing_defence(bus, started) else "https://shop.example"
         console.print(
@@ -176,20 +156,13 @@ async def _print_origin(bus: EventBus, run: str, successor: Successor) -> None:
         )
 
 
-async def _describe_users(bus: EventBus, started: RunStarted) -> str:
+def _describe_users(started: RunStarted) -> str:
     config = started.config
     if config.sites:
         return f"{number_of(len(config.sites), 'sites')} ({', '.join(config.sites)})"
     if config.population.takes_places:
         return f"{number_of(config.users, 'visitors')} in a round"
-    at_edges = await users_at_edges(bus, started)
-    simulated = config.users - at_edges
-    groups = []
-    if simulated:
-        groups.append(f"{number_of(simulated, 'users', commas=False)} with {examples_per_user(started)} each")
-    if at_edges:
-        groups.append(f"{number_of(at_edges, 'users', commas=False)} at edge sites")
-    return " and ".join(groups)
+    return f"{number_of(config.users, 'users', commas=False)} with {examples_per_user(started)} each"
 
 
 async def _report_if_stalled(bus: EventBus, run: str) -> None:

@@ -116,7 +116,7 @@ async def dlq_remove(
     reason: Annotated[str, typer.Option("--reason", help="Reason why the event need not be processed.")] = "",
     malformed: Annotated[
         bool,
-        typer.Option("--malformed", help="Remove all messages that an agent or an edge site could not read."),
+        typer.Option("--malformed", help="Remove all messages that an agent could not read."),
     ] = False,
 ) -> None:
     """Remove a dead letter from the list without processing its event, such as an invalid message."""

@@ -25,13 +25,12 @@ from fedbus.agents.runtime.connection import (
     misleading_variables,
     shared_connection,
 )
-from fedbus.agents.runtime.location import SEEN_BY_EDGES
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, REPLICAS
 from fedbus.bus.client import Bus
-from fedbus.bus.process.logs import configure, without_login
+from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import GATEWAY, GC
 from fedbus.tools.cli.server.clients_option import given_clients
@@ -113,17 +112,6 @@ def up(
     threads: Threads = None,
     metrics_port: MetricsPort = None,
     cluster: Cluster = 1,
-    edges_port: Annotated[
-        int | None,
-        typer.Option(
-            "--sites",
-            metavar="PORT",
-            min=1,
-            max=65_535,
-            help="Accept connections from the brokers of edge sites on this port of --host. Invited sites need none.",
-            rich_help_panel="Edge sites, which fedbus site join replaces",
-        ),
-    ] = None,
     aggregators: Annotated[
         int,
         typer.Option(
@@ -165,7 +153,6 @@ def up(
         host=host,
         nats_port=nats_port,
         cluster=cluster,
-        edges_port=edges_port,
         metrics_ports=range(metrics_port, metrics_port + len(agents) + aggregators - 1) if metrics_port else (),
     )
     if labelling.openai_api_key is not None:
@@ -180,7 +167,6 @@ def up(
         agreed=shared_connection(store),
         metrics_port=metrics_port,
         cluster=cluster,
-        edges_port=edges_port,
         aggregators=aggregators,
         agents=agents,
     )
@@ -232,18 +218,12 @@ async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, thre
 
 
 def _print_addresses(system: System) -> None:
-    """Print where the dashboard, the broker, the port for edges and the metrics are."""
+    """Print where the dashboard, the broker and the metrics are."""
     console.print(f"dashboard  {system.connection.page()}", soft_wrap=True)
     console.print(f"broker     {system.connection.nats_url}   logs  {system.logs}", soft_wrap=True)
     left_out = [name for name in AGENTS if name not in system.agents]
     if left_out:
         console.print(f"left out   {', '.join(left_out)}; runs wait until you start your own", soft_wrap=True)
-    # ``hub`` is set only with --sites.
-    if system.connection.hub:
-        where = without_login(system.connection.hub)
-        option = _store_option(system.store)
-        console.print(f"sites      connect to {where}; print their login with: fedbus env site{option}", soft_wrap=True)
-        print_notice(SEEN_BY_EDGES)
     metrics_port = system.metrics_port
     if metrics_port is not None:
         ports = ", ".join(f"{name} {metrics_port + index}" for index, name in enumerate(system.agents))

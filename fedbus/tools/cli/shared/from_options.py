@@ -52,7 +52,7 @@ async def successor_of_options(
     """Return the run that starts from a model of an earlier one, with the changes that the options describe."""
     # A run at sites keeps them unless the options name others. Their invitations must still be valid.
     changes = await with_sites_of(bus, earlier, Draft(given_settings(options)))
-    # Add the users of edge sites to ``--users``, and turn a quorum that counts updates into a fraction.
+    # Turn a quorum that counts updates into a fraction.
     changes = convert_counts(changes, earlier.config.users)
     successor = await successor_with(bus, earlier, choice, with_masks_expanded(changes))
     print_defaults(successor.prepared)

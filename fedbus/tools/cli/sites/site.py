@@ -9,7 +9,6 @@ import typer
 
 from fedbus.tools.cli.shared.command_groups import lazy
 
-_EDGES = "Edge sites, which join replaces"
 COMMANDS = {
     "Commands": {
         "invite": "fedbus.tools.cli.sites.site_invite:invite",
@@ -22,10 +21,6 @@ COMMANDS = {
         "revoke": "fedbus.tools.cli.sites.site_revoke:revoke",
         "withdraw": "fedbus.tools.cli.sites.deletion:withdraw",
         "audit": "fedbus.tools.cli.sites.site_audit:audit",
-    },
-    _EDGES: {
-        "prepare": "fedbus.tools.cli.sites.edge_site:prepare",
-        "up": "fedbus.tools.cli.sites.edge_site:up",
     },
 }
 """Import paths of the commands, by their heading in the help."""
@@ -41,10 +36,6 @@ OVERVIEW = {
         "revoke": "Shut a site out within two seconds.",
         "withdraw": "Revoke a site, and delete its summaries, updates, states and scores from the server.",
         "audit": "Print who did what with the data of sites, in order of time.",
-    },
-    _EDGES: {
-        "prepare": "Partition a dataset across the users of an edge site, and write the file site.json for the hub.",
-        "up": "Run an edge site until Ctrl-C: its connection to the hub, a labeller and a gateway.",
     },
 }
 """The rows of ``fedbus site --help``."""

@@ -6,16 +6,17 @@ from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
+from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.schemas.invitations import invited_sites
 from fedbus.bus.schemas.tokens import new_token
+from fedbus.bus.schemas.values import SiteName
 from fedbus.tools.cli.server.token import Expires, end_after, public_url
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import connected
 from fedbus.tools.cli.shared.console import errors
-from fedbus.tools.cli.sites import edge_site
 from fedbus.tools.cli.sites.invitation import install_instructions
 from fedbus.tools.run_control.accountability import revoke_tokens, store_token
 
@@ -29,7 +30,7 @@ async def invite(
     A site that was invited before gets a new token. Its old one is revoked, and its runs go on.
     """
     listed = filter(None, ",".join(names).split(","))
-    sites = list(dict.fromkeys(map(edge_site.checked_name, listed)))
+    sites = list(dict.fromkeys(map(_checked_name, listed)))
     if "all" in sites:
         raise typer.BadParameter("no site can be named all, because --sites all means every site")
     url = public_url()
@@ -59,3 +60,14 @@ async def invite(
         errors.print(f"From {until:%Y-%m-%d %H:%M} UTC on, each site needs a new invitation.", soft_wrap=True)
     if not url.startswith("https:"):
         errors.print("For sites on other machines, set FEDBUS_GATEWAY_URL to your HTTPS address.", soft_wrap=True)
+
+
+def _checked_name(name: str) -> str:
+    """Return the name of a site, or raise ``typer.BadParameter``."""
+    try:
+        return TypeAdapter(SiteName).validate_python(name)
+    except ValidationError:
+        raise typer.BadParameter(
+            "a site name has 1 to 40 letters, digits, '-' and '_', and begins with a letter or digit"
+            f"; {name[:50]!r} does not, or has letters beyond a to z"
+        ) from None

@@ -12,6 +12,7 @@ from fedbus.bus.broker.stream_setup import prepare_once
 from fedbus.bus.client import Bus
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.subjects import EVENT_STREAM
+from fedbus.tools.system.migration.edge_runs import end_edge_runs
 from fedbus.tools.system.migration.private_objects import move_private_objects
 
 
@@ -33,7 +34,9 @@ async def open_streams(settings: BusSettings, *, wait_s: float) -> int:
         if format_of(config.metadata) < STORE_FORMAT.number:
             crash_point("migration.streams_updated")
             await link.remember_stream()
-            await move_private_objects(Bus(link, "streams"))
+            bus = Bus(link, "streams")
+            await move_private_objects(bus)
+            await end_edge_runs(bus)
             numbered = replace(config, metadata=(config.metadata or {}) | NUMBER)
             await link.persist(lambda: link.js.update_stream(numbered))
         return config.num_replicas or 1

@@ -14,9 +14,9 @@ from fedbus.agents.runtime.connection import (
     read_connection,
     shared_connection,
 )
-from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR, READER
+from fedbus.bus.schemas.payload import GATEWAY, OPERATOR, READER
 
-PASSWORDS = {role: f"of-{role}" for role in (OPERATOR, GATEWAY, READER, EDGE, "labeller")}
+PASSWORDS = {role: f"of-{role}" for role in (OPERATOR, GATEWAY, READER, "labeller")}
 INSTANCE = InstanceInfo(nats_url="nats://127.0.0.1:4222", passwords=PASSWORDS, join_token="join")
 
 
@@ -33,12 +33,10 @@ def no_variables(monkeypatch: pytest.MonkeyPatch) -> None:
         (READER, {"of-reader"}),
         ("labeller", {"of-labeller", "join"}),
         (GATEWAY, {"of-gateway", PASSWORDS[OPERATOR], "join"}),
-        (EDGE, set()),
     ],
 )
 def test_a_role_gets_only_its_secrets(role: str | None, secrets: set[str]) -> None:
-    with_hub = INSTANCE.model_copy(update={"hub": "nats://hub.example"})
-    assert {*with_hub.env(role).values()} & {"join", *PASSWORDS.values()} == secrets
+    assert {*INSTANCE.env(role).values()} & {"join", *PASSWORDS.values()} == secrets
 
 
 @pytest.mark.parametrize(

@@ -12,11 +12,10 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.recording.files import RecordingContent, RecordingCounts, bus_of, load_recording, record
-from fedbus.bus.schemas.values import bucket_of
 from tests.support.builders import RUN, Stream, config, ref_of, run_started
 
 EXAMPLES, MODEL, FINAL = b"examples", b"first model", b"the final model"
-AT_EDGE = ref_of(b"stays at the edge").model_copy(update={"bucket": bucket_of("north")})
+AT_EDGE = ref_of(b"stays at the edge").model_copy(update={"bucket": "site-north"})
 USERS = (UserShard(user="a", shard=ref_of(EXAMPLES)), UserShard(user="b", shard=AT_EDGE))
 DATASET = RunDataset(classes=("x", "y"), users=USERS, held_out=None).model_dump_json().encode()
 

@@ -26,7 +26,6 @@ from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.files import RecordingContent, bus_of
-from fedbus.bus.schemas.values import bucket_of
 from fedbus.data.dataset import load_dataset
 from fedbus.tools.analysis import privacy_audit
 from fedbus.tools.analysis.audit_picture import audit_picture
@@ -165,7 +164,7 @@ async def test_an_update_from_own_examples_is_neither_attacked_nor_added():
 async def test_a_user_of_an_edge_site_is_neither_attacked_nor_added():
     dataset = await read_document(plain(), (await find_run(plain(), "leak")).dataset, RunDataset)
     first, *others = dataset.users
-    at_edge = first.model_copy(update={"shard": first.shard.model_copy(update={"bucket": bucket_of("clinic")})})
+    at_edge = first.model_copy(update={"shard": first.shard.model_copy(update={"bucket": "site-clinic"})})
     ref = await put_document(plain().objects, dataset.model_copy(update={"users": (at_edge, *others)}))
     bus = changed(plain(), RunStarted, dataset=ref)
     with pytest.raises(AuditRefusedError, match="edge site"):

@@ -62,7 +62,6 @@ CASES = {
         is_claiming=True,
         is_exact=False,
     ),
-    "site": Case(COMMANDS["site"], ("--users 2", "--users 3"), is_claiming=True),
     "logins": Case(COMMANDS["logins"] + " --force", is_claiming=True, is_exact=False),
     "package": Case(COMMANDS["package"]),
     "unpacked": Case(COMMANDS["package"] + " --unpacked"),
@@ -178,10 +177,8 @@ def test_a_stopped_command_leaves_one_result_and_can_be_repeated(
     new = state_of(out)
     states = json.loads(printed.splitlines()[-1])
     verdicts = [verdict(state, old, new) for state in states]
-    # Earlier files of an edge's examples are in no receipt, so its folder changes as a shared one does.
-    is_in_place = place == "shared" or (name, place) == ("site", "own")
     if case.is_whole:
-        assert set(verdicts) <= ({"old", "part", "new"} if is_in_place else {"old", "new"})
+        assert set(verdicts) <= ({"old", "part", "new"} if place == "shared" else {"old", "new"})
     last = len(states) - 1
     changed = next((step for step, found in enumerate(verdicts) if found != "old"), last // 2)
     stops = {
@@ -194,7 +191,7 @@ def test_a_stopped_command_leaves_one_result_and_can_be_repeated(
         code, printed = disturbed(case, sources, out, how, step)
         assert code != 0 or how != "SIGKILL"
         assert "Traceback" not in printed
-        if case.is_whole and not (is_in_place and how == "SIGKILL"):
+        if case.is_whole and not (place == "shared" and how == "SIGKILL"):
             assert verdict(state_of(out), old, new) in ("old", "new"), (how, step)
         run(case.command, sources, out)
         assert leftovers(out) == [], (how, step)

@@ -26,7 +26,6 @@ COMMANDS = {
     "partition": "data partition {users} --users 3 -o {out}/shares.json --picture {out}/shares.png",
     "duplicates": "data duplicates {inputs}/pictures -o {out}/groups.json",
     "labels": "data labels match {inputs}/answers.json --classes {inputs}/classes.txt -o {out}/labels.json",
-    "site": "site prepare {users} --name here --users 2 -o {out}",
     "logins": "nats-config -o {out}",
     "prepare": "data prepare {inputs}/table.csv -o {out}",
     "schema": "site schema {inputs}/table.csv -o {out}/schema.json",

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.data.dataset import ExampleEntry, load_dataset
+from fedbus.data.dataset import ExampleEntry
 from fedbus.data.examples import Examples, write_examples
 from fedbus.data.tables.schema import (
     CategoryColumn,
@@ -22,7 +22,6 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
 )
 from fedbus.tools.run_control.data_checks import DataMismatchError, check_schema
-from fedbus.tools.run_control.edge_setup import make_edge
 from fedbus.tools.run_control.run_data import read_sources
 from fedbus.tools.run_control.run_sources import RunSources
 from tests.broker.test_run_data import model_of, settings
@@ -112,19 +111,6 @@ def test_runs_in_which_users_may_have_every_held_out_class_are_accepted(artifact
     with_labeller = config.model_copy(update={"labelling": LabellingSpec(provider="recorded")})
     unlabelled = write(tmp_path / "new", ["a", None, None, None])
     assert read_sources(with_labeller, RunSources(artifacts, unlabelled, held_out))
-    # A site has users, too, and does not tell their labels.
-    make_edge("lyon", load_dataset(two_classes), [[0, 1]], tmp_path / "lyon")
-    assert read_sources(config, RunSources(artifacts, two_classes, held_out, edges=(tmp_path / "lyon",))).at_edges
     # The model of another run, or a pretrained one, knows the class already.
     manifest = read_sources(config, RunSources(artifacts, held_out, held_out)).manifest
     assert read_sources(config, RunSources(artifacts, two_classes, held_out), manifest)
-
-
-def test_an_edge_site_with_another_schema_is_refused(artifacts: Path, tmp_path: Path) -> None:
-    schema = SCHEMA.model_copy(update={"columns": (AGE, SMOKER)})
-    other = schema.model_copy(update={"columns": (AGE, SINCE)})
-    users = write(tmp_path / "users", "abcA" * 2, schema)
-    site = make_edge("lyon", load_dataset(write(tmp_path / "data", "abcA", other)), [[0, 1]], tmp_path / "lyon")
-    assert site.table == other
-    with pytest.raises(DataMismatchError, match=r"lyon and .*users.*only .*lyon has since"):
-        read_sources(settings("vectors", 2, 2), RunSources(artifacts, users, users, edges=(tmp_path / "lyon",)))

@@ -121,7 +121,7 @@ def test_a_class_that_no_user_gets_is_named(tmp_path: Path) -> None:
     entries = [ExampleEntry(id=str(at), source="", label=label) for at, label in enumerate(["usual", "rare"] * 2)]
     write_dataset(tmp_path, header, entries, np.zeros((4, 1), np.float32))
     for owned, is_named in (([[0], [2]], True), ([[0], [1]], False)):
-        sentence = describe_unused(load_dataset(tmp_path), owned, PartitionChoice(2, 1, "iid"), "The run")
+        sentence = describe_unused(load_dataset(tmp_path), owned, PartitionChoice(2, 1, "iid"))
         assert ("rare" in sentence, "usual" in sentence) == (is_named, False)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -12,11 +11,9 @@ import pytest
 from typer.testing import CliRunner
 
 import fedbus
-from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.spelling import as_options
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.driver import without_waiting
-from fedbus.agents.runtime.location import EDGE_FILE, SEEN_BY_EDGES
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
@@ -24,13 +21,10 @@ from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, wri
 from fedbus.testing import START
 from fedbus.tools.cli.main import app
 from fedbus.tools.dashboard.settings_form import read_form
-from fedbus.tools.run_control.edge_setup import make_edge
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import RunSources, objects_of
 from fedbus.tools.run_control.start_notices import start_notices
-from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import RunRequest
 from tests.support.resolving import resolve_settings
 
 UNUSED = "The run uses 6 of the 30 training examples of mine"
@@ -59,12 +53,6 @@ def own(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for name in ("users", "held_out"):
         write_dataset(folder / name, header, sample.manifest.entries[:30], sample.examples[:30])
     return folder / "users"
-
-
-@pytest.fixture
-def site(own: Path, tmp_path: Path) -> str:
-    make_edge("lyon", load_dataset(own), [range(10), range(10, 20)], tmp_path)
-    return str(tmp_path / EDGE_FILE)
 
 
 @pytest.mark.parametrize(
@@ -110,60 +98,17 @@ def test_the_sample_has_wrong_labels_and_no_notice() -> None:
     assert said(users=3) == []
 
 
-@pytest.mark.parametrize("users", [2, 5], ids=["sites alone", "with the sample"])
-def test_a_run_with_sites_has_no_wrong_labels_and_names_what_comes_from_the_sample(site: str, users: int) -> None:
-    assert resolve_settings({"users": users, "sources": {"sites": [site]}}, Path()).config.labelling.error_rate == 0
-    unused, evaluated, seen = said(users=users, sources={"sites": [site]})
-    assert unused.startswith("Site lyon uses 20 of its 30 examples")
-    assert "evaluated on the bundled sample" in evaluated
-    assert seen == SEEN_BY_EDGES
-
-
-def test_a_run_with_sites_gets_no_users_from_the_sample_by_default(site: str) -> None:
-    request = RunRequest.from_settings({"sources": {"sites": [site]}})
-    assert RunPreparer().prepare(request).config.users == 2
-
-
-def test_the_users_of_a_site_are_added_to_those_of_a_run_file(site: str) -> None:
-    file = Path(site)
-    request = RunRequest.from_settings({"users": 3, "sources": {"sites": [file.name]}}, file.parent)
-    assert RunPreparer().prepare(request).config.users == 5
-
-
-def test_the_file_of_an_earlier_site_works(own: Path, site: str) -> None:
-    content = json.loads(Path(site).read_text())
-    del content["examples"], content["unused"]
-    Path(site).write_text(json.dumps(content))
-    assert said(users=2, sources={"sites": [site], "held_out": own}) == [SEEN_BY_EDGES]
-
-
-async def test_stored_data_get_no_wrong_labels_unless_an_earlier_run_had_them(site: str) -> None:
+async def test_stored_data_get_no_wrong_labels_unless_an_earlier_run_had_them() -> None:
     bus = MemoryBus(EventLog(lambda: START), MemoryObjects())
 
-    async def start(run: str, **sources: Any) -> RunStarted:
-        file = resolve_settings({"users": 2, "labelling": {"error_rate": 0.1}, "sources": sources}, Path())
-        return await start_run(bus, run, file.config, file.sources)
+    file = resolve_settings({"users": 2, "labelling": {"error_rate": 0.1}}, Path())
+    started = await start_run(bus, "sample", file.config, file.sources)
 
-    at_edge = await start("site", sites=[site])
-    assert (
-        resolve_settings({"users": 2, "objects": objects_of(at_edge).model_dump()}, Path()).config.labelling.error_rate
-        == 0
-    )
-    for started, expected in ((at_edge, [SEEN_BY_EDGES]), (await start("sample"), [])):
-        file = (await successor_of(bus, started, 0, {})).prepared
-        assert file.config.labelling.error_rate == 0.1
-        assert [notice.text for notice in await start_notices(file, bus.objects)] == expected
-
-
-def test_site_prepare_counts_what_it_leaves_out(own: Path, tmp_path: Path) -> None:
-    def prepare(data: Path, examples: int) -> str:
-        options = ["--name", "lyon", "--users", "2", "--examples", str(examples), "-o", str(tmp_path)]
-        result = CliRunner().invoke(app, ["site", "prepare", str(data), *options])
-        assert result.exit_code == 0
-        return result.stderr
-
-    assert prepare(own, 14) == "The site uses 28 of the 30 training examples of mine; to use more, set --examples 15.\n"
-    assert prepare(own, 15) == prepare(DEFAULT_USERS_DATA, 2) == ""
+    stored = resolve_settings({"users": 2, "objects": objects_of(started).model_dump()}, Path())
+    assert stored.config.labelling.error_rate == 0
+    successor = (await successor_of(bus, started, 0, {})).prepared
+    assert successor.config.labelling.error_rate == 0.1
+    assert await start_notices(successor, bus.objects) == []
 
 
 def test_simulate_prints_the_notice_for_options_and_for_a_run_file(own: Path, tmp_path: Path) -> None:

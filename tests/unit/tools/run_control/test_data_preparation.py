@@ -36,7 +36,7 @@ def prepare(source: str | Path, out: Path, *, options: dict[str, Any] | None = N
 def test_a_further_table_is_prepared_like_an_earlier_one(tmp_path: Path) -> None:
     first = prepare(FIRST, tmp_path / "first", held_out=0.25)
     users = first.manifests[0]
-    # An edge site gets the file alone.
+    # Another owner gets the file alone.
     alone = tmp_path / "schema.json"
     alone.write_bytes((tmp_path / "first" / "users" / "schema.json").read_bytes())
     for like in (tmp_path / "first", tmp_path / "first" / "users", tmp_path / "first" / "users" / "schema.json", alone):

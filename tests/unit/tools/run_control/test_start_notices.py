@@ -23,23 +23,14 @@ from fedbus.agents.core.rounds.protection_notices import (
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.bus.interface import put_document
-from fedbus.bus.memory.bus import MemoryBus
-from fedbus.bus.memory.log import EventLog
-from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.schemas.values import bucket_of
-from fedbus.testing import START, simulate
+from fedbus.testing import simulate
 from fedbus.tools.cli.main import app
 from fedbus.tools.dashboard.settings_form import as_command, read_form
 from fedbus.tools.run_control.inheritance import merge_settings
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.run_control.run_sources import RunObjects, RunSources
+from fedbus.tools.run_control.resolving import resolve_and_check
 from fedbus.tools.run_control.run_toml import settings_toml
-from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.starting.preparer import RunPreparer
 from fedbus.tools.starting.request import RunRequest
 from tests.support.builders import run_started
@@ -187,19 +178,6 @@ def test_the_limits_of_the_model() -> None:
         check_protected_start(run, MAX_PARAMETERS + 1)
     with pytest.raises(ProtectionConflictError, match="has 88 bytes"):
         check_protected_start(run, 8, max_upload=80)
-
-
-async def test_edge_sites_are_refused_in_files_and_in_stored_datasets() -> None:
-    bus, run = MemoryBus(EventLog(lambda: START), MemoryObjects()), config(2, min_users=2, noise=0)
-    model = await bus.objects.put(bytes(8))
-    users = tuple(UserShard(user=name, shard=model.model_copy(update={"bucket": bucket_of("clinic")})) for name in "ab")
-    dataset = await put_document(bus.objects, RunDataset(classes=("x", "y"), users=users, held_out=model))
-    stored = RunObjects(dataset=dataset.name, artifacts=model.name, base_model=model.name)
-    for sources in (stored, RunSources(edges=(Path("site.json"),))):
-        with pytest.raises(ProtectionConflictError, match="edge sites"):
-            await start_notices(PreparedRun(run, sources), bus.objects)
-        with pytest.raises(ProtectionConflictError, match="edge sites"):
-            await start_run(bus, "run", run, sources)
 
 
 @pytest.mark.parametrize(

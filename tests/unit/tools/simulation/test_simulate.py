@@ -272,11 +272,6 @@ def test_too_many_users_with_examples_are_refused_at_once():
         simulated(small(users=100_001))
 
 
-def test_edge_sites_are_refused(tmp_path):
-    with pytest.raises(SimulationRefusedError, match="edge sites"):
-        simulate("trial", small(), replace(sources(), edges=(tmp_path / "site.json",)), SimulationOptions())
-
-
 def test_a_program_with_an_event_loop_can_simulate():
     async def notebook() -> str:
         return simulated(small(), train=shifted).finished.status

@@ -18,9 +18,9 @@ def test_each_field_names_another_declared_setting() -> None:
 
 
 def test_values_have_their_declared_types_but_no_limits_yet() -> None:
-    draft = Draft({"users": "0", "sources": {"sites": ["a.json"]}})
+    draft = Draft({"users": "0", "sources": {"like": "a.json"}})
     assert draft.get(fields.USERS) == 0
-    assert draft.get(fields.EDGES) == (Path("a.json"),)
+    assert draft.get(fields.SCHEMA) == Path("a.json")
     assert draft.get(fields.EPOCHS) is None
 
 

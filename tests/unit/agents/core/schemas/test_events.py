@@ -51,7 +51,7 @@ def test_roles_publish_heartbeats_only_for_themselves_and_only_gateways_publish_
     for role in roles():
         allowed = writable_subjects(role)
         assert [subject for subject in allowed if subject.startswith("hb.")] == [f"hb.{role}.>"]
-        assert ("progress.>" in allowed) == (role in ("gateway", "site"))
+        assert ("progress.>" in allowed) == (role == "gateway")
 
 
 def test_a_dataset_without_scaling_keeps_its_old_digest() -> None:

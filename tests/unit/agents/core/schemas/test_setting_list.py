@@ -72,10 +72,10 @@ def test_each_field_of_a_run_is_listed_with_a_help_text() -> None:
     ("words", "lacks"),
     [
         ("run start", ""),
-        ("demo", "--site"),
-        ("simulate", "--site"),
-        ("cross-validate", "--site"),
-        ("compare", "--site --strategy --strategy-set"),
+        ("demo", ""),
+        ("simulate", ""),
+        ("cross-validate", ""),
+        ("compare", "--strategy --strategy-set"),
     ],
 )
 def test_each_setting_has_an_option_or_a_reason(words: str, lacks: str) -> None:

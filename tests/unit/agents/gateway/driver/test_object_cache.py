@@ -10,7 +10,7 @@ from fedbus.agents.gateway.driver import object_cache
 from fedbus.agents.gateway.driver.object_cache import ObjectCache
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.objects.store import SHORT_BYTES
-from fedbus.bus.schemas.values import Ref, bucket_of
+from fedbus.bus.schemas.values import Ref
 from tests.support.builders import ref_of
 
 
@@ -39,10 +39,9 @@ async def test_the_least_recently_used_objects_make_room(monkeypatch: pytest.Mon
     assert [cache.peek(ref) for ref in refs.values()] == [bytes(1), None, None, bytes(5)]
 
 
-async def test_only_short_objects_of_the_broker_are_loaded_ahead() -> None:
+async def test_only_short_objects_are_loaded_ahead() -> None:
     objects = MemoryObjects()
-    at_edge = objects.add(b"edge", bucket=bucket_of("north"))
-    refs = [ref_of(b"missing"), objects.add(bytes(SHORT_BYTES + 1)), at_edge, objects.add(bytes(SHORT_BYTES))]
+    refs = [ref_of(b"missing"), objects.add(bytes(SHORT_BYTES + 1)), objects.add(bytes(SHORT_BYTES))]
     cache = ObjectCache(objects)
     await cache.prefetch(refs)
-    assert [cache.find(ref.sha256) for ref in refs] == [None, None, None, refs[-1]]
+    assert [cache.find(ref.sha256) for ref in refs] == [None, None, refs[-1]]

@@ -23,7 +23,6 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.settings import variable
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.values import MAX_EXAMPLES_PER_USER
 from fedbus.tools.cli.main import app, main
 from fedbus.tools.cli.shared.options import given_settings
 from fedbus.tools.dashboard.settings_form import read_form
@@ -74,14 +73,6 @@ def test_fedbus_client_has_the_limit_of_the_option_clients(fedbus: Fedbus, kind:
     code, _, errors = fedbus("client", f"--{kind}", str(MAX_CLIENTS + 1))
     assert code == 2
     assert f"less than or equal to {MAX_CLIENTS}" in errors
-
-
-def test_a_user_of_an_edge_site_can_have_as_many_examples_as_others(fedbus: Fedbus, tmp_path: Path) -> None:
-    command = ("site", "prepare", str(DEFAULT_USERS_DATA), "--name", "lyon", "--users", "1", "-o", str(tmp_path / "s"))
-    assert fedbus(*command, "--examples", "2000")[0] == 0
-    code, _, errors = fedbus(*command, "--examples", str(MAX_EXAMPLES_PER_USER + 1))
-    assert code == 2
-    assert f"less than or equal to {MAX_EXAMPLES_PER_USER}" in errors
 
 
 @pytest.mark.parametrize(("quorum", "fraction"), [(1.0, 1.0), (0.5, 0.5), (30, 0.3), (100, 1.0)])
