@@ -76,6 +76,8 @@ def introduction(model: RunModel) -> str:
 
 def _side_by_side_paragraphs(model: RunModel) -> list[str]:
     """Return the paragraphs on a model of sites whose photos a teacher labels. Other models get none."""
+    if not model.labeller or model.has_prepared_rows or model.score:
+        return []
     paragraphs = []
     if model.own_scores:
         figures, *remarks = model.own_scores
@@ -85,7 +87,7 @@ def _side_by_side_paragraphs(model: RunModel) -> list[str]:
         paragraphs.append(" ".join([f"Pooled {pooled_text(pool)}.", *(() if is_explained else remarks_on(pool))]))
     if (unconfirmed := unconfirmed_text(model.unconfirmed)) not in model.own_scores:
         paragraphs.append(unconfirmed)
-    return paragraphs
+    return [*paragraphs, _about_labeller(model)]
 
 
 def describe_unlearned(model: RunModel) -> str:
@@ -150,10 +152,15 @@ def score_in_words(model: RunModel) -> str:
     if model.best.criterion.needs_classes and model.best.criterion.value(score) is not None:
         text += f" It has {criterion_text(model.best.criterion, score)}."
     if model.labeller:
-        text += " Unless a person has labelled them, the training examples are model-labelled."
-        text += f" So this model can repeat mistakes of {model.labeller}."
-        text += f" {_about_unknown_things(model)}"
+        text += f" {_about_labeller(model)}"
     return f"{text} {_comparison_with_best(model, score, model.best)}".rstrip()
+
+
+def _about_labeller(model: RunModel) -> str:
+    return (
+        "Unless a person has labelled them, the training examples are model-labelled. "
+        f"So this model can repeat mistakes of {model.labeller}. {_about_unknown_things(model)}"
+    )
 
 
 def _about_unknown_things(model: RunModel) -> str:

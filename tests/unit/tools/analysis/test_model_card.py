@@ -14,7 +14,9 @@ import yaml
 from PIL import Image
 
 from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.side_by_side import SideBySide, pooled_side_by_side
 from fedbus.agents.core.views.best import ScoredRound
+from fedbus.agents.core.views.side_by_side import figures_text, remarks_on, unconfirmed_text
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.image_prediction import InferenceModel
@@ -115,6 +117,18 @@ def test_the_readme_names_the_class_for_everything_else(
     text = introduction(model)
     assert (f'"{last}"' in text) == has_catch_all
     assert ("shows none of them" in text) != has_catch_all
+
+
+def test_the_readme_of_a_taught_site_has_its_own_and_the_pooled_scores(bundled: ArtifactManifest) -> None:
+    counts = SideBySide(measure="agreement", photos=50, teacher=40, own=50, shared=45)
+    model = RunModel("shop", 1, "0" * 64, bundled, {}, {}, b"", labeller="m", unconfirmed=("dent",))
+    model = replace(model, side_by_side=pooled_side_by_side({"bern": counts, "lyon": counts}))
+    at_site = replace(model, own_scores=(figures_text(counts), *remarks_on(counts), unconfirmed_text(["dent"])))
+    assert "At this site, agreement on 50 training photos: teacher 80.0%" in introduction(at_site)
+    for text in map(introduction, (model, at_site)):
+        assert "Pooled agreement on 100 training photos at 2 sites: teacher 80.0%, own model 100.0%" in text
+        assert text.count("Agreement is not accuracy") == text.count("teacher alone: dent.") == 1
+        assert "can repeat mistakes of m." in text
 
 
 def test_an_impossible_format_is_not_exported_and_leaves_no_files(bundled: ArtifactManifest, tmp_path: Path) -> None:

@@ -1,0 +1,45 @@
+"""The report of a run in which a teacher labels the sites' photos."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from playwright.async_api import Browser, expect
+
+from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.tools.analysis.report import recorded_to_view
+from fedbus.tools.analysis.report.write import render_html
+from tests.browser.test_dashboard import AXE, go, problems_of
+from tests.support.builders import RUN
+from tests.vectors.run_views import side_by_side
+
+pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
+OF_OTHER_RUNS = re.compile("base model|best|loss|data have changed|NaN|undefined")
+
+
+async def test_the_report_shows_three_models_and_no_curve(chromium: Browser, viewer: Path, tmp_path: Path) -> None:
+    recording = await recorded_to_view(SimpleNamespace(objects=MemoryObjects({})), side_by_side().stream.events)
+    report = tmp_path / "report.html"
+    report.write_text(render_html(viewer.read_text(), RUN, [recording]))
+    async with await chromium.new_page(viewport={"width": 390, "height": 800}) as page:
+        await page.goto(report.as_uri())
+        await page.evaluate(AXE.read_text())
+        accuracy, agreement = (page.locator(f"[data-measure={name}]") for name in ("accuracy", "agreement"))
+        for view, shared in (("", "87.5%"), ("/rounds/1", "92.5%")):
+            await go(page, f"runs/{RUN}{view}")
+            await expect(accuracy.locator("li")).to_have_text(
+                [f"Shared model{shared}", "Own model85.0%", "Teacher55.0%"]
+            )
+            await expect(accuracy).to_contain_text("accuracy on 80 test photos at 2 sites")
+            await expect(accuracy).to_contain_text("Within chance of the own model")
+            await expect(agreement).not_to_contain_text(re.compile("accuracy|points", re.IGNORECASE))
+            await expect(page.locator("#quality")).to_contain_text("porto has no scores: it has too few photos")
+            await expect(page.locator("#unconfirmed")).to_contain_text("class 3")
+            await expect(page.locator("[data-site=oslo]")).to_contain_text("Agreement on 100 training photos")
+            await expect(page.locator("main")).not_to_contain_text(OF_OTHER_RUNS)
+            await expect(page.locator("#curves")).to_have_count(0)
+            assert await page.evaluate("document.documentElement.scrollWidth") == 390
+            assert await problems_of(page) == []
