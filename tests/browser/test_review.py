@@ -306,6 +306,7 @@ async def test_at_a_site_test_photos_show_no_guess_and_a_renamed_class_keeps_its
         await expect(page.locator("#saving")).to_have_text("saved")
         await page.get_by_role("button", name="Unchecked").click()
         await expect(page.locator("#unconfirmed small")).to_contain_text("leek")
+        await expect(page.locator("#changes small")).to_have_text("by your last 2 labels")
         given = first.labels(photos)
         assert (list(given.training.values()), sorted(given.tests.values())) == ([1, 1], [1, 2])
 

@@ -40,7 +40,7 @@ const givenIn = (counts: Counts): number => counts.corrected + counts.confirmed;
 
 function nextStep({ advice, review, corrections, counts, view }: Session): string {
   if (view.kind === 'tests')
-    return 'Label these random photos in order to measure accuracy; they are never trained on.';
+    return 'These random photos measure accuracy and are never trained on, so label them in this order.';
   const [then, toTrain] = review.is_at_site
     ? ['. The next round uses your labels', 'The next round uses your labels']
     : [', then run your command again', 'To train with them, run your command again'];

@@ -322,9 +322,9 @@ export class Session implements Labels {
     const isTests = this.view.kind === 'tests';
     this.sections = sectionsOf(this.view, isTests ? this.review.tests : this.#ordered(), this.review.classes, this);
     this.shown = this.sections.flatMap(({ photos }) => photos);
-    // Test photos are labelled in their order, so the person goes on after the last one.
-    const next = isTests ? this.shown.map(({ id }) => this.corrections.has(id)).lastIndexOf(true) + 1 : 0;
-    this.position = next < this.shown.length ? next : 0;
+    // Test photos are a random sample only if they are labelled in their order.
+    const next = isTests ? this.shown.findIndex(({ id }) => !this.corrections.has(id)) : 0;
+    this.position = Math.max(0, next);
   }
 
   #goTo(photo: ListedPhoto): void {

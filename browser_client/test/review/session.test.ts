@@ -253,7 +253,7 @@ test('undoing a label restores that of a class that the run lacks', async () => 
   expect(saves[1]!.sent).toEqual([{ photo: 'a', label: 'quince', replaces: 1 }]);
 });
 
-test('test photos have a view of their own, which goes on after the last label, and count in no other', () => {
+test('test photos have a view of their own, which opens at the first without a label, and count in no other', () => {
   const tests = ['x', 'y', 'z'].map((id) => ({ ...photo(id, null, null), is_test: true }));
   const { session } = opened({ ...REVIEW, tests });
   session.open({ kind: 'tests' });

@@ -36,6 +36,7 @@ class Adviser:
         self.run = store.run()
         self.entries = store.entries()
         self.tests = store.tests()
+        self._photos = {entry.photo for entry in self.entries}
         by_photo = store.answers()
         answers = [by_photo[entry.photo] for entry in self.entries]
         self.runners_up = [self._runners_up(answer) for answer in answers]
@@ -62,7 +63,8 @@ class Adviser:
 
     def advice(self, corrections: Mapping[str, Correction], looking_at: str | None = None) -> Advice:
         """Return what follows from the corrections. The photo at which the person is looking stays in front."""
-        ordered = sorted(corrections.items(), key=lambda pair: pair[1].number)
+        of_training = [(photo, newest) for photo, newest in corrections.items() if photo in self._photos]
+        ordered = sorted(of_training, key=lambda pair: pair[1].number)
         corrected = [(photo, self._index_of[name]) for photo, newest in ordered if (name := self.class_of(newest))]
         given = self._by_index(dict(corrected))
         labels = self._in_folders | given
