@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence, Set
 from pathlib import PurePosixPath
 
@@ -31,9 +30,10 @@ class GivenLabels:
     def note_unused(self, photos: Sequence[str], note: Note, *, carried: Set[str] = frozenset()) -> None:
         """Note the labels whose class or photo the run lacks. ``carried`` are earlier ids of its photos."""
         given = (self._given[photo] for photo in photos if photo in self._given)
-        if lacking := Counter(label for label in given if label not in self._class_of):
+        lacking = [label for label in given if label not in self._class_of]
+        if lacking:
             note(
-                f"{self._not_used(lacking.total())} for classes that this run lacks: {listed(sorted(lacking))}. "
+                f"{self._not_used(len(lacking))} for classes that this run lacks: {listed(sorted(set(lacking)))}. "
                 "If a class has a new name, move its labels on the review page"
             )
         if absent := self._given.keys() - set(photos) - carried:
