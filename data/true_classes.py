@@ -73,12 +73,14 @@ def listing_of(paths: Sequence[str], classes: Sequence[str], owners: Sequence[st
     )
 
 
-def spelling_hint(folders: Sequence[str], classes: Sequence[str]) -> str:
+def spelling_hint(
+    folders: Sequence[str], classes: Sequence[str], repair: str = "rename that folder, and start again"
+) -> str:
     """Return a question about the first folder that nearly names a class, to append to a message, or an empty text."""
     by_lower_case = {name.lower(): name for name in classes}
     for folder in folders[:MOST_SPELLINGS_CHECKED]:
         if near := get_close_matches(folder.lower(), by_lower_case, n=1, cutoff=MISSPELT_SIMILARITY):
-            return f". Did you mean {by_lower_case[near[0]]!r} for {folder!r}? Then rename that folder, and start again"
+            return f". Did you mean {by_lower_case[near[0]]!r} for {folder!r}? Then {repair}"
     return ""
 
 

@@ -56,6 +56,11 @@ def some_of(names: Sequence[str], shown: int = 5, *, commas: bool = False) -> st
     return f"{first} {rest}" if rest else first
 
 
+def counted(names: Sequence[str]) -> str:
+    """Return the number of some files with the first of their names, such as "12 (a, b, c and 9 more)"."""
+    return f"{len(names):,} ({some_of(names, 3)})"
+
+
 def first_of(names: Sequence[str], shown: int, separator: str = ", ") -> str:
     """Return the first names as a list that does not count the others, such as "a, b, …"."""
     return separator.join([*names[:shown], "…"] if len(names) > shown else names)

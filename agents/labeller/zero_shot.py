@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.caption_teacher import CaptionTeacher
-from fedbus.agents.core.labels.labels import RawLabel, likeliest
-from fedbus.agents.core.learning.class_sums import unit_rows
+from fedbus.agents.core.labels.labels import RawLabel
+from fedbus.agents.core.labels.teacher_answers import raw_labels_of
 from fedbus.agents.labeller.siglip import Siglip
 from fedbus.artifacts.class_texts import texts_for
 from fedbus.data.catch_all import catch_all_of
@@ -45,14 +44,7 @@ class ZeroShotClassifier:
 
     def raw_labels(self, features: NDArray[np.float32]) -> list[RawLabel]:
         """Return the raw labels for the image encoder's features [n, width]."""
-        embeddings = unit_rows(features.astype(np.float64)).astype("<f2")
-        return list(map(self._raw_label, self.teacher.probabilities(features), embeddings, strict=True))
-
-    def _raw_label(self, probabilities: NDArray[np.float64], embedding: NDArray[np.float16]) -> RawLabel:
-        # Doubt between two classes is no reason to leave a photo out. Only one that fits none of them gets no label.
-        failure = "" if probabilities.sum() >= self.teacher.min_probability else "unknown"
-        best = likeliest(self.teacher.classes, probabilities, least=0)
-        return replace(best, failure=failure, embedding=embedding.tobytes())
+        return raw_labels_of(self.teacher, features, self._min_probability)
 
 
 def captions_of(classes: Sequence[str], descriptions: Mapping[str, str]) -> list[str]:

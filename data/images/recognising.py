@@ -5,11 +5,13 @@ The readers of tables and texts have to tell their files from images, and a site
 
 from __future__ import annotations
 
+import os
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 
 from fedbus.data.errors import ImageFileError
+from fedbus.data.file_access import files_below
 
 USUAL_SUFFIXES = frozenset(
     {".avif", ".bmp", ".gif", ".heic", ".heif", ".jpeg", ".jpg", ".png", ".tif", ".tiff", ".webp"}
@@ -25,6 +27,16 @@ def image_suffixes() -> frozenset[str]:
     from fedbus.data.images.decoding import readable_suffixes
 
     return readable_suffixes()
+
+
+def has_image_suffix(name: str) -> bool:
+    """Return whether a file's name has the ending of an image."""
+    return os.path.splitext(name)[1].lower() in image_suffixes()
+
+
+def has_images(source: Path) -> bool:
+    """Return whether a path is a folder with an image in or below it, by its ending."""
+    return source.is_dir() and any(has_image_suffix(file.path.name) for file in files_below(source))
 
 
 def is_image(file: Path) -> bool:

@@ -37,6 +37,12 @@ _VERSION_WORDS = (
     "thumbs?|rgb|ir|infrared|depth|gr[ae]y|colou?r|left|right|front|back|before|after|day|night|indoor|outdoor"
 )
 """Words of names that several folders have if they contain different versions or views of the same things."""
+_UNLABELLED_NAME = re.compile(
+    r"(?:unsup(?:ervised)?|(?:un|not[ _-]?)(?:labell?ed|sorted)|no[ _-]?labels?|to[ _-]?(?:label|sort))"
+    rf"(?:[ _-](?:{_IMAGE_WORDS}))?[\W_\d]*",
+    re.IGNORECASE,
+)
+"""Names of folders whose files have no class yet, such as unlabelled or unsorted_photos."""
 _USER_NAME = re.compile(
     r"(?:patient|client|user|participant|customer|member|device|phone|site|hospital|clinic|centre|center|institution)s?"
     r"(?:[\W_]*\d|[\W_]+\w).*",
@@ -123,10 +129,19 @@ def folder_roles(files: Sequence[Path], classes_from: int | str | None, note: No
     # Images can have names without an ending. So if no file has the ending of an image, all files count.
     if images:
         counts = {folder: images[folder] for folder in counts}
-    layout = find_folder_layout(counts, classes_from=classes_from)
+    loose = {folder: Roles() for folder in counts if any(map(is_unlabelled, folder))}
+    if loose.keys() == counts.keys():
+        return loose
+    others = {folder: count for folder, count in counts.items() if folder not in loose}
+    layout = find_folder_layout(others, classes_from=classes_from)
     if layout.note:
         note(layout.note)
-    return layout.roles
+    return {**layout.roles, **loose}
+
+
+def is_unlabelled(name: str) -> bool:
+    """Return whether a folder's name says that its files have no class."""
+    return _UNLABELLED_NAME.fullmatch(name) is not None
 
 
 def roles_for_classes(files: Sequence[Path], classes: Sequence[str]) -> Mapping[Folders, Roles]:
@@ -266,7 +281,7 @@ def _without_plain_ends(images: Mapping[Folders, int]) -> dict[Folders, Folders]
     count as directly in their class.
     """
     filled = [folder for folder, count in images.items() if count]
-    if all(_is_plain(folder[-1]) for folder in filled if folder):
+    if all(is_plain(folder[-1]) for folder in filled if folder):
         return {folder: folder[:-1] for folder in images}
     return {folder: folder for folder in images}
 
@@ -289,7 +304,7 @@ def _candidate_levels(counts: Mapping[Folders, int]) -> list[_Level]:
     single_holds_images = False
     for number, totals in sorted(_totals_by_level(counts).items()):
         level = _Level(number, sorted({folder[-1] for folder in totals}))
-        if _are_parts(level.names) or all(map(_is_plain, level.names)):
+        if _are_parts(level.names) or all(map(is_plain, level.names)):
             continue
         holds_images = _holds_images_directly(totals, counts)
         if len(level.names) > 1:
@@ -337,7 +352,7 @@ def _guess_levels(levels: Sequence[_Level], counts: Mapping[Folders, int]) -> _C
             return _Choice(classes=level)
         case [level], _:
             # day/ beside night/ can be classes, but images/ beside masks/ hardly are.
-            if not (level.has_versions and any(map(_is_plain, level.names))):
+            if not (level.has_versions and any(map(is_plain, level.names))):
                 return _Choice(classes=level, users=users)
         case [upper, lower], _:
             choice = _choose_of_two(upper, lower, counts)
@@ -435,7 +450,7 @@ def _question(levels: Sequence[_Level]) -> QuestionError:
     versions = []
     for level in levels:
         if level.has_versions:
-            versions += [name for name in level.names if not _is_plain(name)]
+            versions += [name for name in level.names if not is_plain(name)]
     if versions:
         hint += f"; to leave out folders, add --without NAME, such as --without {versions[-1]}"
     return QuestionError(message, hint=hint, option="classes-from", choices=choices)
@@ -467,7 +482,7 @@ def _parts_by_name(names: Collection[str]) -> dict[str, str]:
     return {name: parts[spelling] for name, spelling in spellings.items() if spelling in parts}
 
 
-def _is_plain(name: str) -> bool:
+def is_plain(name: str) -> bool:
     """Return whether a folder's name only says that it has images, as ``photos`` and ``images_01`` do."""
     return _consists_of(_IMAGE_WORDS, name)
 

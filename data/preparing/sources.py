@@ -211,7 +211,15 @@ def _part_for_use(
             images = image_sources(table, use.column, labels=labels, users=users)
         case _:
             # The remaining kind is "files".
-            images = named_images(table, use.column, folder, labels=labels, users=users, without=options.without)
+            images = named_images(
+                table,
+                use.column,
+                folder,
+                labels=labels,
+                users=users,
+                without=options.without,
+                keeps_unlabelled=bool(options.known_classes),
+            )
     return [replace(image, origin=origin) for image in images]
 
 

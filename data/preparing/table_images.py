@@ -18,6 +18,7 @@ from functools import cached_property, partial
 from itertools import islice, takewhile
 from pathlib import Path, PurePosixPath
 from typing import IO, Any
+from urllib.parse import unquote
 
 from numpy.typing import NDArray
 
@@ -45,6 +46,10 @@ _COUNTED_MISSING = 10_000
 """So many missing files of a table are counted in any case."""
 _SUBMISSION = "submission"
 """Names a competition's form for predictions, such as Kaggle's sample_submission.csv. Its labels are placeholders."""
+_PREDICTED = "probability"
+"""A column of `fedbus model predict` and of label lists. The classes of such a table are not a person's."""
+_TOOL_PATH = re.compile(r"/data/(?:upload/\d+/[0-9a-f]{8}-|local-files/\?d=)(.+)")
+"""Label Studio's address of a file. It puts eight random digits before the name of an upload."""
 
 
 def file_column(table: Table, folder: Path) -> str | None:
@@ -75,6 +80,7 @@ def named_images(
     labels: Sequence[str | None],
     users: Sequence[str | None],
     without: Collection[str] = (),
+    keeps_unlabelled: bool = False,
 ) -> list[ImageSource]:
     """Return the images that a table names. Images that cannot be used come last, and are listed as skipped later.
 
@@ -85,6 +91,7 @@ def named_images(
         labels: the label of each row. If any row has one, images without a label are skipped.
         users: the owner of each row, such as a patient, if known.
         without: names of folders that are not searched.
+        keeps_unlabelled: whether a labeller labels the images without a label, so that they are not skipped.
 
     Raises TableError if most files are missing, or if most images have several labels. Raises QuestionError if files in
     several folders have the same name.
@@ -97,7 +104,7 @@ def named_images(
     for row, cell in enumerate(table.texts(files, "--column")):
         if cell is None or not cell.strip():
             unusable.append(_unusable(table.row(row), "the row names no file"))
-        elif path := finder.find(cell.strip()):
+        elif path := next(filter(None, map(finder.find, _spellings(cell.strip()))), None):
             rows_by_file[path].append(row)
         else:
             missing.append(cell.strip())
@@ -112,7 +119,7 @@ def named_images(
             hint="put the table into the folder that contains the images",
         )
     unusable += [_unusable(name, f"there is no such file in {folder} or below it") for name in missing]
-    has_labels = any(label is not None for label in labels)
+    needs_labels = not keeps_unlabelled and any(label is not None for label in labels)
     images = []
     contradictions = []
     for name, rows in rows_by_file.items():
@@ -120,7 +127,7 @@ def named_images(
         file_labels = [label for label in distinct if label is not None]
         if len(file_labels) > 1:
             contradictions.append(_unusable(name, f"rows give it different labels: {some_of(file_labels)}"))
-        elif has_labels and not file_labels:
+        elif needs_labels and not file_labels:
             unusable.append(_unusable(name, "its row has no label"))
         else:
             label = file_labels[0] if file_labels else None
@@ -145,6 +152,16 @@ def table_of(images: Iterable[str], folder: Path) -> Path | None:
                 if not names.isdisjoint(_first_named_files(path, place)):
                     return path
     return None
+
+
+def label_tables(folder: Path) -> list[Path]:
+    """Return the tables directly in a folder that name images. Those with a model's predictions are left out."""
+    found = []
+    for path in _likely_label_tables(folder):
+        with suppress(FedbusError, OSError):
+            if _first_named_files(path, folder) and _PREDICTED not in read_table(path).columns:
+                found.append(path)
+    return found
 
 
 def _likely_label_tables(folder: Path) -> list[Path]:
@@ -175,7 +192,7 @@ def _first_named_files(path: Path, folder: Path) -> list[str]:
     column = file_column(table, folder) if len(table) else None
     if not column:
         return []
-    return [_file_name(cell) for cell in _peek(table.columns[column])]
+    return [_file_name(name) for cell in _peek(table.columns[column]) for name in _spellings(cell)]
 
 
 @dataclass(frozen=True)
@@ -208,6 +225,7 @@ class _Finder:
         file_name = parts[-1]
         stem = os.path.splitext(file_name)[0]
         paths = self._names.get(file_name) or self._stems.get(file_name) or self._stems.get(stem) or []
+        paths = paths or self._uploads.get(file_name, [])
         if len(paths) > 1:
             shared = [_shared_folders(path, parts) for path in paths]
             paths = [path for path, count in zip(paths, shared, strict=True) if count == max(shared)]
@@ -241,6 +259,14 @@ class _Finder:
                 stems[stem] += paths
         return dict(stems)
 
+    @cached_property
+    def _uploads(self) -> dict[str, list[str]]:
+        """All files by the name that an upload gives them."""
+        uploads: defaultdict[str, list[str]] = defaultdict(list)
+        for name, paths in self._names.items():
+            uploads[_as_uploaded(name)] += paths
+        return dict(uploads)
+
     def _question(self, name: str, paths: Sequence[str]) -> TableError | QuestionError:
         """Return the error for a name that fits several files. It offers the folders in which their paths differ."""
         folders = [set(path.split("/")[:-1]) for path in paths]
@@ -265,6 +291,17 @@ def _shared_folders(path: str, parts: Sequence[str]) -> tuple[int, bool]:
     pairs = zip(reversed(folders), reversed(parts[:-1]), strict=False)
     count = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
     return count, count == len(folders)
+
+
+def _spellings(cell: str) -> list[str]:
+    """Return the names that a cell may stand for. A labelling tool writes an address, and not the file's own name."""
+    match = _TOOL_PATH.search(cell)
+    return list(dict.fromkeys([cell, unquote(match[1] if match else cell)]))
+
+
+def _as_uploaded(name: str) -> str:
+    """Return a file's name as Label Studio stores an upload: with underscores for blanks, and without punctuation."""
+    return re.sub(r"[^-\w.]", "", name.replace(" ", "_"))
 
 
 def _peek(column: NDArray[Any]) -> list[str]:

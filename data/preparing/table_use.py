@@ -31,6 +31,8 @@ TEXT_COLUMN = "text"
 """Name of a column that has texts, however short they are."""
 USER_COLUMN = "user"
 """Name of a column that has the users of labelled texts."""
+TOOL_LABEL = "choice"
+"""Name of the column in which Label Studio exports the class of an image."""
 
 
 @dataclass(frozen=True)
@@ -173,6 +175,8 @@ def _label_of_images(table: Table, options: SourceOptions, images: str, note: No
         return options.label
     contents = Contents(table, Notation())
     others = [name for name in table.columns if name not in (images, options.user, table.user, *options.without)]
+    if TOOL_LABEL in others and not usual_label(others):
+        return TOOL_LABEL
     with suppress(QuestionError):
         return find_label(table.source, contents.of(others))
     flags = [name for name in others if is_flag(contents[name])]

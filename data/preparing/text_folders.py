@@ -27,12 +27,18 @@ from fedbus.data.errors import PreparationError, QuestionError, TextError, readi
 from fedbus.data.formats.chats import is_chat
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import verdict_on
-from fedbus.data.preparing.folder_layout import FolderLayout, Folders, find_folder_layout, find_parts, look_like_users
+from fedbus.data.preparing.folder_layout import (
+    FolderLayout,
+    Folders,
+    find_folder_layout,
+    find_parts,
+    is_unlabelled,
+    look_like_users,
+)
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.wording import Note, number_of, printable, some_of
 
-_UNLABELLED_NAME = re.compile(r"unsup(ervised)?|unlabell?ed", re.IGNORECASE)
 _USUAL_CLASS = re.compile(r"pos(itive)?|neg(ative)?|(.*_)?(spam|ham)", re.IGNORECASE)
 _PROSE_ENDING = re.compile(r"(\.(te?xt|eml|msg|\w*\d\w*))?", re.IGNORECASE)
 """File endings of messages and articles, which may be none, or an id with digits. Those of source code do not match."""
@@ -66,7 +72,7 @@ def read_text_classes(
     """
     folders_of = {path: path.relative_to(folder).parts[:-1] for path in files if path.is_file()}
     names = {name for folders in folders_of.values() for name in folders}
-    unwanted = {*options.without, *filter(_UNLABELLED_NAME.fullmatch, names)}
+    unwanted = {*options.without, *filter(is_unlabelled, names)}
     file_counts = Counter(folders for folders in folders_of.values() if unwanted.isdisjoint(folders))
 
     sample = _sample(folders_of, file_counts)

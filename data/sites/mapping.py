@@ -126,6 +126,18 @@ def new_names(names: Iterable[str], rules: Sequence[str]) -> tuple[str, ...]:
     return tuple(renamed.get(name, name) for name in names)
 
 
+def label_column(rules: Sequence[str]) -> str | None:
+    """Return the column that a rule such as ``answer=label`` makes the label of a table of photos."""
+    pairs = map(old_and_new, rules)
+    return next((old for old, new in pairs if new == _PHOTO_LABEL and ":" not in old), None)
+
+
+def photo_classes(rules: Sequence[str]) -> dict[str, str]:
+    """Return the new name of each class of photos that a rule such as ``label:Katze=cat`` renames."""
+    pairs = map(old_and_new, rules)
+    return {old.partition(":")[2]: new for old, new in pairs if ":" in old}
+
+
 def own_headers(source: SiteSource, rules: Sequence[str]) -> dict[str, str]:
     """Return the header in the site's file for each name that a rule has given."""
     if source.unmapped is None:
@@ -164,6 +176,8 @@ def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
     # true if the data are a table, and false for photos.
     table = source.whole_table if source.whole_table and usable is source.data else usable
     pairs = [old_and_new(rule) for rule in rules]
+    if isinstance(source.data, list):
+        pairs = _for_photos(pairs, source.data)
     changes = _Map()
     for old, new in pairs:
         if old in table.columns:
@@ -184,6 +198,15 @@ def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
         if name not in usable.columns:
             raise PreparationError(f"--map names {name}, which the site leaves out", hint="drop --map or --without")
     return changes
+
+
+def _for_photos(pairs: Sequence[tuple[str, str]], photos: Sequence[ImageSource]) -> list[tuple[str, str]]:
+    """Reword rules that call the classes of photos by the column of their table. The reader has chosen that column."""
+    origin = photos[0].origin if photos else None
+    if origin is None or not origin.label:
+        return list(pairs)
+    own = re.compile(f"^{re.escape(origin.label)}:")
+    return [(own.sub(f"{_PHOTO_LABEL}:", old), new) for old, new in pairs if (old, new) != (origin.label, _PHOTO_LABEL)]
 
 
 def _add(changes: dict[str, str], old: str, new: str) -> None:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.data.class_names import labels_in
 from fedbus.data.compression import unpacked_name
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, load_dataset, read_manifest
 from fedbus.data.errors import QuestionError
@@ -22,6 +23,7 @@ from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.parts import Part
 from fedbus.data.preparing.row_files import read_beside
 from fedbus.data.preparing.sources import read_sources
+from fedbus.data.preparing.table_images import label_tables
 from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.preparing.unit_row import without_unit_row
@@ -35,10 +37,19 @@ _DELIMITED_ENDINGS = (".csv", ".tsv", ".tab")
 
 
 @contextmanager
-def open_source(data: Path, held_out: Path | None, without: Sequence[str], note: Note) -> Iterator[SiteSource]:
+def open_source(
+    data: Path,
+    held_out: Path | None,
+    without: Sequence[str],
+    note: Note,
+    *,
+    label: str | None = None,
+    classes: Sequence[str] = (),
+) -> Iterator[SiteSource]:
     """Yield a site's data without the columns in `without`. Unpacked archives exist until the end of the block.
 
-    `held_out` names separate data for evaluation. Raises the errors of `read_sources`.
+    `held_out` names separate data for evaluation. For a table of photos, `label` names the column with their classes,
+    and rows without one stay if a teacher chooses among `classes`. Raises the errors of `read_sources`.
     """
     if (data / USERS / MANIFEST_NAME).is_file():
         # This is a result of `fedbus data prepare`, with one dataset for training and one for evaluation.
@@ -56,8 +67,9 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
             else:
                 # There is no schema yet, but `has_schema` keeps the reader from guessing what a table is for.
                 table = read_table(path, typed=True) if _is_lone_csv(path, options) else path
-                parts += read_sources(table, None, options, has_schema=True, own_parts=held_out is None, note=note)
-        source = _source_of(parts, without, note)
+                read = read_sources(table, None, options, has_schema=True, own_parts=held_out is None, note=note)
+                parts += _with_label_table(path, read, note)
+        source = _source_of(parts, without, note, SourceOptions(label=label, known_classes=tuple(classes)))
         if (data / MANIFEST_NAME).is_file():
             source = replace(source, findings=read_manifest(data / MANIFEST_NAME).findings)
         yield source
@@ -97,13 +109,24 @@ def _is_lone_csv(path: Path, options: SourceOptions) -> bool:
     return is_delimited and not array_format(path) and not read_beside(path, options)
 
 
+def _with_label_table(path: Path, parts: list[Part], note: Note) -> list[Part]:
+    """Return the table in a folder of photos in place of these, if their folders give no classes."""
+    photos = parts[0]
+    if not isinstance(photos, list) or len(labels_in(photos)) > 1:
+        return parts
+    for table in label_tables(path)[:1]:
+        note(f"{table} chooses the photos and their labels")
+        return [read_table(table)]
+    return parts
+
+
 def _refuse_doubts(part: Part) -> None:
     """Raise TableError if rows may be lost, or if a row may have become the header, whose names leave the site."""
     if isinstance(part, Table) and part.doubts:
         raise part.doubts[0].as_error(part.source)
 
 
-def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> SiteSource:
+def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note, of_photos: SourceOptions) -> SiteSource:
     """Return the source whose first part is for training, and whose second part, if any, is held out."""
     for part in parts:
         _refuse_doubts(part)
@@ -112,8 +135,8 @@ def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> Sit
     if whole_table is not None:
         _check_without(whole_table, without)
     return SiteSource(
-        _site_part(first, without, note),
-        _site_part(others[0], without, note) if others else None,
+        _site_part(first, without, note, of_photos),
+        _site_part(others[0], without, note, of_photos) if others else None,
         whole_table=whole_table if without else None,
         # `without_unit_row` returns the very same object unless it has removed a row.
         has_unit_row=first is not parts[0],
@@ -135,11 +158,11 @@ def _prepared(folder: Path) -> Examples:
     return replace(examples, scaling=manifest.scaling, table=manifest.table)
 
 
-def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
+def _site_part(part: Part, without: Sequence[str], note: Note, of_photos: SourceOptions) -> SitePart:
     """Convert a part into one of the forms that a site works with.
 
-    Labelled texts become a table, and a table of images becomes its images. A table loses the columns in `without`,
-    and its column of users.
+    Labelled texts become a table, and a table of images becomes its images, with the options `of_photos`. A table
+    loses the columns in `without`, and its column of users.
     """
     if isinstance(part, LabelledTexts):
         return Table("the texts", {TEXT_COLUMN: object_column(part.texts), "label": object_column(part.labels)})
@@ -156,6 +179,6 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
         use = find_use(table, SourceOptions(), folder, note=lambda sentence: None)
         if use.kind in ("pixels", "encoded", "files"):
             # Without `has_schema`, the reader turns the table into images.
-            images = read_sources(table, held_out=None, options=SourceOptions(), note=note)[0]
-            return _site_part(images, without=(), note=note)
+            images = read_sources(table, held_out=None, options=of_photos, note=note)[0]
+            return _site_part(images, (), note, of_photos)
     return table

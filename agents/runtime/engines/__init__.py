@@ -160,12 +160,14 @@ def open_engine(
     choice: EngineChoice | None = None,
     threads: int = 1,
     with_runtime: bool = True,
+    callers: int = 1,
 ) -> Engine:
     """Open the model of a manifest with the chosen engine, or with the preferred one.
 
     Args:
         files: the paths of the model's files, by their key in the manifest. Files of other engines are ignored.
         with_runtime: whether a faster library than the engine's own may compute the frozen layers.
+        callers: the number of threads that will ask for features at the same time.
 
     Raises:
         FedbusError: no engine can open the model, or a file is damaged.
@@ -173,7 +175,7 @@ def open_engine(
     choice = choice or choose(offered=manifest.engines)
     engine = choice.maker.open(manifest, {role: files[role] for role in choice.files(manifest)}, threads=threads)
     if with_runtime and isinstance(engine, _HasRuntimes):
-        engine.use_fastest_runtime()
+        engine.use_fastest_runtime(callers)
     return engine
 
 
@@ -203,27 +205,45 @@ def open_remembering(
     return RememberedFeatures(wrap(engine), _frozen_layers(manifest, choice, runtime), at_once=at_once)
 
 
+def features_digest(manifest: ArtifactManifest, choice: EngineChoice) -> bytes | None:
+    """Return a digest of what the results of the frozen layers depend on, apart from the rounding of a runtime."""
+    if _frozen_shape(manifest, choice) is None:
+        return None
+    return _layers_digest(manifest, choice, runtime=None) + _conversion_digest(manifest)
+
+
 def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice, runtime: str | None) -> FrozenLayers | None:
     """Return the layers that the engine runs before the trained ones, or None if it has no separate file for them."""
-    files = choice.files(manifest)
+    shape = _frozen_shape(manifest, choice)
+    if shape is None:
+        return None
+    digest = _layers_digest(manifest, choice, runtime)
+    return FrozenLayers(digest, shape, shared_features(), _conversion_digest(manifest), runtime)
+
+
+def _frozen_shape(manifest: ArtifactManifest, choice: EngineChoice) -> tuple[int, ...] | None:
     # The manifest has the shape of the layers' output in ``prefix`` for the files of onnxruntime-training, and in
     # ``step`` for the graph of a training step.
     shape = manifest.prefix.shape if choice.maker.opens == ORT_TRAINING and manifest.prefix else None
     if shape is None and manifest.step is not None:
         shape = manifest.step.features
-    if shape is None or not any("prefix" in role for role in files):
-        return None
+    return shape if any("prefix" in role for role in choice.files(manifest)) else None
+
+
+def _layers_digest(manifest: ArtifactManifest, choice: EngineChoice, runtime: str | None) -> bytes:
     # The digest is the key of cached results, so it covers all that they depend on: the engine, its runtime, the
     # files of the layers, and a separate file of weights to which these may refer.
     parts = [choice.name, runtime] if runtime else [choice.name]
-    for role, file in sorted(files.items()):
+    for role, file in sorted(choice.files(manifest).items()):
         if "prefix" in role or role == "weights":
             parts.append(file.sha256)
-    digest = hashlib.sha256(" ".join(parts).encode()).digest()
+    return hashlib.sha256(" ".join(parts).encode()).digest()
+
+
+def _conversion_digest(manifest: ArtifactManifest) -> bytes:
     # The inputs of an image model do not depend on its head, so its results also serve other classes.
     of_head = {"classes", "parameters_total"} if isinstance(manifest.model, ImageSpec) else None
-    conversion = hashlib.sha256(f"{manifest.kind} {manifest.model.model_dump_json(exclude=of_head)}".encode()).digest()
-    return FrozenLayers(digest, shape, shared_features(), conversion, runtime)
+    return hashlib.sha256(f"{manifest.kind} {manifest.model.model_dump_json(exclude=of_head)}".encode()).digest()
 
 
 def _why_unusable(maker: EngineMaker, offered: Collection[str] | None) -> str | None:

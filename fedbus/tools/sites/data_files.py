@@ -18,7 +18,7 @@ from fedbus.data import errors
 from fedbus.data.examples import Examples
 from fedbus.data.formats.table_files import TABLE_ENDINGS
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.sites.mapping import check_values, mapped
+from fedbus.data.sites.mapping import check_values, label_column, mapped
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.table import Table
@@ -29,7 +29,7 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.tools.sites.memory import bytes_to_parse, check_memory, within_memory
 
 log = logging.getLogger(__name__)
-OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow|map\b)[a-z]")
+OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow|(?:map|data)\b)[a-z]")
 """Finds advice of the readers that only `fedbus data prepare` can follow."""
 _PLAIN_HINT = (
     "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31; or leave out "
@@ -59,10 +59,16 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
         clauses = [clause for clause in sentence.split("; ") if not OTHER_OPTION.search(clause)]
         log.info("%s", "; ".join(clauses) or sentence)
 
+    with data_errors_as_problems(), parsed_data(setup, note) as source:
+        require_extra(_extra_for(source.data))
+        yield source, note
+
+
+@contextmanager
+def data_errors_as_problems() -> Iterator[None]:
+    """Turn an error of the readers into a SiteProblemError with advice that a site can follow."""
     try:
-        with parsed_data(setup, note) as source:
-            require_extra(_extra_for(source.data))
-            yield source, note
+        yield
     except FedbusError as error:
         # The errors of the data readers are recognised by the module that defines them.
         is_about_data = type(error).__module__ == errors.__name__
@@ -102,7 +108,8 @@ def _read(setup: SiteSetup, stack: ExitStack, note: Note) -> SiteSource:
     if setup.budget:
         source = read_in_fixed_formats(setup, setup.budget, note)
     else:
-        source = stack.enter_context(open_source(setup.data, setup.held_out, setup.without, note))
+        label = label_column(setup.mapping)
+        source = stack.enter_context(open_source(setup.data, setup.held_out, setup.without, note, label=label))
     return mapped(source, setup.mapping, setup.allowed, by_names=setup.budget is not None)
 
 

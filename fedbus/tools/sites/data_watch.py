@@ -43,22 +43,24 @@ class DataVersion:
     """The site's data at one moment.
 
     Attributes:
-        summary: the counts and sums of the columns, as JSON. None if the site's own training code reads the files.
+        summary: the counts and sums of the columns, as JSON. None if own code reads them, or they need a teacher.
         rows: the comparison with earlier versions. None if fedbus cannot read the rows, or need not compare them.
+        needs_teacher: whether the files are photos that only a run with a teacher can use. Its groups hide a change.
     """
 
     summary: bytes | None
     rows: ComparedRows | None
+    needs_teacher: bool = False
 
     @property
     def is_read_by_code(self) -> bool:
         """Whether the site's own code reads the files. It can do so again at any time."""
-        return self.summary is None
+        return self.summary is None and not self.needs_teacher
 
     @property
     def is_opaque(self) -> bool:
         """Whether fedbus cannot read the files at all, and so cannot compare versions."""
-        return self.summary is None and self.rows is None
+        return self.is_read_by_code and self.rows is None
 
     def remember(self) -> None:
         """Store the row hashes on disk, to compare later versions with them. Call this before a release leaves."""
@@ -74,7 +76,7 @@ class DataWatch:
 
     Args:
         folder: the site's own folder, with the records of earlier versions.
-        summarise: reads the data, and returns their summary, or None if own code reads them.
+        summarise: reads the data, and returns their summary, or None if the site needs none.
 
     Attributes:
         usable: the version on which the site may answer. It is None while the data are being written or held back.
@@ -180,6 +182,8 @@ class DataWatch:
             # The site has a budget of differential privacy, whose noise hides a small change. Holding the data back
             # would itself reveal that the change was small.
             return DataVersion(summary, rows=None)
+        if summary is None and not self._setup.code:
+            return DataVersion(summary=None, rows=None, needs_teacher=True)
         if summary is None and self._setup.data.is_dir():
             # Own code reads this folder, so fedbus cannot tell what its rows are.
             return DataVersion(summary=None, rows=None)

@@ -35,7 +35,10 @@ class _SumsKind(NamedTuple):
 
 
 def first_summary(setup: SiteSetup) -> bytes | None:
-    """Check that the site's code can be imported. Return the summary of its data, unless the code reads them."""
+    """Check that the site's code can be imported. Return the summary of its data, if it needs one.
+
+    It needs none if the code reads the data, or if they are photos that only a run with a teacher can use.
+    """
     if setup.budget:
         from fedbus.tools.sites.private.summary import private_summary
 
@@ -49,9 +52,15 @@ def first_summary(setup: SiteSetup) -> bytes | None:
                 if "load" in source.functions:
                     check_options(setup, process)
                     return None
+    from fedbus.tools.sites.photos.unlabelled import needs_teacher
     from fedbus.tools.sites.summaries import summary_of
 
-    return summary_of(setup)
+    try:
+        return summary_of(setup)
+    except SiteProblemError as problem:
+        if setup.code or not needs_teacher(setup, problem):
+            raise
+        return None
 
 
 def adds_noise(setup: SiteSetup, run: SiteRun) -> bool:

@@ -43,9 +43,10 @@ from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, Si
 from fedbus.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.tools.sites.budget import RowBudget
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.tools.sites.opening import first_summary, open_learner, participant_with
+from fedbus.tools.sites.opening import open_learner, participant_with
 from fedbus.tools.sites.participant import Participant
 from fedbus.tools.sites.studies.screen import requested_study
+from fedbus.tools.sites.summaries import summary_of
 from fedbus.tools.views.refusals import IN_REHEARSAL, refusal_lines
 
 _OF_INVALID_VALUES = ("unfit", "missing_column", "missing_misfits", "may_be_unlisted")
@@ -121,7 +122,7 @@ def summaries_of(data: Mapping[str, Path]) -> dict[str, bytes]:
     summaries = {}
     for name, path in data.items():
         with _naming(name):
-            summaries[name] = first_summary(SiteSetup(path)) or b""
+            summaries[name] = summary_of(SiteSetup(path))
     return summaries
 
 

@@ -30,6 +30,7 @@ from fedbus.tools.sites.doubts import PersonCounts, Reading
 from fedbus.tools.sites.encoder import Encoder
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.min_count import guarded
+from fedbus.tools.sites.photos.unlabelled import check_labelled
 from fedbus.tools.sites.split_history import keep_split, read_split
 from fedbus.tools.sites.table_fit import SCHEMA_HINT
 
@@ -62,6 +63,7 @@ def read_examples(setup: SiteSetup, run: SiteRun) -> tuple[DecodedDataset, Decod
 def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     """Divide, encode, check and guard the site's data. Raise SiteProblemError if they do not fit the run."""
     with opened_data(setup) as (source, note):
+        check_labelled(source, setup)
         recorded_split = read_split(run)
         division = source.divided(recorded_split)
         encoder = Encoder(setup, run, source, note)

@@ -5,14 +5,13 @@ from __future__ import annotations
 import logging
 
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
-from fedbus.bus.process.server_features import with_server_note
-from fedbus.data import errors
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.summary import Summary, summarise
 from fedbus.data.sites.withheld import withheld_columns, withheld_in_words
 from fedbus.data.tables.table import Table
 from fedbus.tools.sites.data_files import opened_data
 from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.tools.sites.photos.unlabelled import check_labelled
 
 log = logging.getLogger(__name__)
 
@@ -20,6 +19,7 @@ log = logging.getLogger(__name__)
 def summary_of(setup: SiteSetup) -> bytes:
     """Return the counts and sums of the training data as readable JSON. Raise SiteProblemError if there are none."""
     with opened_data(setup) as (source, note):
+        check_labelled(source, setup)
         if isinstance(source.data, Table):
             for name in setup.allowed:
                 # The lookup raises an error if --allow names a column that the table lacks.
@@ -28,10 +28,6 @@ def summary_of(setup: SiteSetup) -> bytes:
         _note_persons(source, summary)
         if withheld := withheld_columns(source, setup.allowed):
             note(withheld_in_words(withheld))
-        # The summary of images has a single column, which counts their labels.
-        if summary.data == "images" and not (summary.columns[0].count or withheld):
-            hint = "name a folder that has a folder for each class, or label them first: fedbus data labels run"
-            raise errors.PreparationError(f"the images in {setup.data} have no labels", hint=with_server_note(hint))
     return summary_json(summary, setup)
 
 

@@ -20,12 +20,12 @@ from pathlib import PurePosixPath
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, WHOLE
 from fedbus.data.images.held_out_copies import find_held_out_copies
 from fedbus.data.images.image_sources import ImageSource
-from fedbus.data.images.recognising import image_suffixes
+from fedbus.data.images.recognising import has_image_suffix
 from fedbus.data.preparing.folder_layout import parts_of_files
 from fedbus.data.preparing.options import HELD_OUT_SHARE
 from fedbus.data.splits import MIN_USERS
 from fedbus.data.true_classes import classes_of_folders, listing_of, spelling_hint
-from fedbus.data.wording import Note, Progress, number_of, some_of
+from fedbus.data.wording import Note, Progress, counted, number_of, some_of
 from fedbus.tools.review.known_photos import LARGE_PHOTOS, KnownPhotos
 from fedbus.tools.starting.true_labels import labels_of_folders
 
@@ -34,7 +34,6 @@ _SORTED_FOR_A_TEST = 10
 """With fewer sorted photos for each class, a fifth of them would measure nothing, and the training would miss them."""
 _LEAST_REMAINING = 0.25
 """If less than this share of the test set's size is left, photos that earlier runs have trained on fill it up."""
-_SHOWN_PHOTOS = 3
 
 
 def _a_fifth(candidates: int, total: int) -> int:
@@ -116,7 +115,7 @@ class Division:
         """Return the photos outside the parts, but no copies of those inside, as a folder ``originals/`` has."""
         if not (training and evaluated):
             return beside
-        beside = [photo for photo in beside if _has_image_suffix(photo)]
+        beside = [photo for photo in beside if has_image_suffix(photo.name)]
         inside = self._contents([*training, *evaluated])
         copies = {photo.name for photo in beside if self.known.content[photo.name] in inside}
         # Only namesakes are worth decoding. The preparation finds other copies, and leaves out their test photos.
@@ -246,14 +245,10 @@ def _has_many_users(photos: Photos) -> bool:
     return len({photo.user for photo in photos} - {None}) >= MIN_USERS
 
 
-def _has_image_suffix(photo: ImageSource) -> bool:
-    return PurePosixPath(photo.name).suffix.lower() in image_suffixes()
-
-
 def _images(files: Photos) -> Photos:
     """Return the files with the ending of an image, or all if none has one. The preparation reports the others."""
-    return list(filter(_has_image_suffix, files)) or files
+    return [file for file in files if has_image_suffix(file.name)] or files
 
 
 def _named(photos: Photos) -> str:
-    return f"{len(photos):,} ({some_of([photo.name for photo in photos], _SHOWN_PHOTOS)})"
+    return counted([photo.name for photo in photos])

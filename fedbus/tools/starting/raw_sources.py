@@ -23,7 +23,7 @@ from fedbus.data.file_access import files_below
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.part_names import TEST
 from fedbus.data.images.image_sources import ImageSource
-from fedbus.data.images.recognising import image_suffixes
+from fedbus.data.images.recognising import has_image_suffix, has_images
 from fedbus.data.preparing.class_folders import SKIPPED_HIDDEN
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source, read_sources
@@ -151,7 +151,7 @@ def _build_for(preparation: Preparation, model: str, listener: PreparationListen
     source = preparation.source
     assert isinstance(source, Path)
     _refuse_misspelt_fit(model)
-    if _has_photos(source):
+    if has_images(source):
         classes = photo_classes(source, preparation) if has_labels else None
         has_texts = False
     else:
@@ -197,14 +197,10 @@ def _refuse_misspelt_fit(model: str) -> None:
 def may_have_photos(source: Path) -> bool:
     """Return whether a source has photos. Archives without a readable index count, since they take long to search."""
     if not is_archive(source):
-        return _has_photos(source)
+        return has_images(source)
     with suppress(zipfile.BadZipFile, OSError, ValueError), zipfile.ZipFile(source) as archive:
-        return any(Path(name).suffix.lower() in image_suffixes() for name in archive.namelist())
+        return any(map(has_image_suffix, archive.namelist()))
     return True
-
-
-def _has_photos(source: Path) -> bool:
-    return source.is_dir() and any(file.path.suffix.lower() in image_suffixes() for file in files_below(source))
 
 
 def _text_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import re
 import tomllib
@@ -52,14 +53,7 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
 
         check_held_out(setup)
     if address is None:
-        # This is ``--show``, which does not connect.
-        if summary := first_summary(setup):
-            typer.echo(escaped_json(summary.decode()).encode())
-        else:
-            typer.echo("Your own code reads the data, so the site sends no summary of them.")
-        for line in reading_lines(setup):
-            typer.echo(escaped(line), err=True)
-        errors.print(_what_runs_send(setup), soft_wrap=True)
+        _show(setup)
         return
     while True:
         try:
@@ -73,6 +67,24 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
         is_stopped = asyncio.run(until_signal(wait_for_space(out)))
         if is_stopped:
             return
+
+
+def _show(setup: SiteSetup) -> None:
+    """Print what the site has found and what it would send, for ``--show``."""
+    summary = first_summary(setup)
+    if summary:
+        typer.echo(escaped_json(summary.decode()).encode())
+    elif setup.code:
+        typer.echo("Your own code reads the data, so the site sends no summary of them.")
+    for line in reading_lines(setup):
+        typer.echo(escaped(line), err=True)
+    if not (setup.code or setup.budget) and (summary is None or json.loads(summary)["data"] == "images"):
+        # Imported here, because only sites with photos install Pillow.
+        from fedbus.tools.sites.photos.overview import found_lines
+
+        for line in found_lines(setup):
+            typer.echo(escaped(line), err=bool(summary))
+    errors.print(_what_runs_send(setup, has_only_photos=not (summary or setup.code)), soft_wrap=True)
 
 
 def with_remembered(given: Protections, folder: Path, data: Path, forget: Sequence[str]) -> Protections:
@@ -89,11 +101,16 @@ def policy_with(helpers: list[str] | None) -> ClientPolicy:
     )
 
 
-def _what_runs_send(setup: SiteSetup) -> str:
+def _what_runs_send(setup: SiteSetup, *, has_only_photos: bool) -> str:
     """Return the note of ``--show`` on what the site would send besides its summary."""
     if setup.budget:
         return "Nothing was sent or spent. All that the site sends in a run has differential privacy too."
     scores = "no scores" if setup.keeps_scores else "sums of its scores"
+    if has_only_photos:
+        return (
+            f"Nothing was sent. In a run, the site sends sums over groups of at least {setup.min_count} photos, and "
+            f"{scores}. Photos and the names of their files stay here (docs/sites/data_protection.md)."
+        )
     return (
         "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
         f"round, and {scores} (docs/sites/data_protection.md)."

@@ -1,0 +1,56 @@
+"""Recognise a site whose photos lack the labels for a run with a schema. It takes part only in runs with a teacher."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+
+from fedbus.bus.process.installation import require_extra
+from fedbus.data.errors import PreparationError
+from fedbus.data.examples import Examples
+from fedbus.data.file_access import files_below
+from fedbus.data.images.recognising import has_image_suffix, has_images
+from fedbus.data.preparing.class_folders import folder_sources
+from fedbus.data.sites.source import SiteSource
+from fedbus.data.wording import number_of
+from fedbus.tools.sites.data_files import data_errors_as_problems
+from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
+
+ASK_FOR_A_TEACHER = (
+    "ask the coordinator for a run in which a teacher labels them: fedbus run start --sites all --classes NAME,NAME"
+)
+log = logging.getLogger(__name__)
+
+
+def check_labelled(source: SiteSource, setup: SiteSetup) -> None:
+    """Raise SiteProblemError if most photos have no label, and the others do not fill two classes."""
+    data = source.data
+    if isinstance(data, Examples) and data.form.name == "images" and not any(entry.label for entry in data.entries):
+        raise PreparationError(f"{setup.data} has no labels", hint="join with --data FOLDER of the photos themselves")
+    if not isinstance(data, list):
+        return
+    classes = Counter(photo.label for photo in data if photo.label)
+    if sum(count >= setup.min_count for count in classes.values()) >= 2:
+        return
+    total = len(data)
+    if setup.data.is_dir():
+        # A table in the folder may name only some of its photos.
+        total = sum(has_image_suffix(file.path.name) for file in files_below(setup.data)) or total
+    if 2 * classes.total() < total:
+        labelled = f"only {classes.total():,}" if classes else "none"
+        message = f"{setup.data} has {number_of(total, 'photos')}, and {labelled} of them with a label"
+        raise SiteProblemError("no_labels", message, hint=ASK_FOR_A_TEACHER)
+
+
+def needs_teacher(setup: SiteSetup, problem: SiteProblemError) -> bool:
+    """Return whether this problem with a summary leaves the site free for runs with a teacher, and log that."""
+    if problem.problem != "no_labels":
+        # The classes of such a run answer which folders are classes.
+        if not (isinstance(problem.__cause__, PreparationError) and has_images(setup.data)):
+            return False
+        with data_errors_as_problems():
+            # This raises the errors that no run can settle, such as a misspelt --without.
+            folder_sources(setup.data, without=setup.without, known_classes=("",))
+        require_extra("photos")
+    log.info("%s. So the site sends no summary, and takes part in runs that name their --classes", problem.message)
+    return True
