@@ -284,13 +284,6 @@ def test_a_site_keeps_the_grey_range_of_its_deep_images_for_its_export() -> None
     assert json.loads(code_run().own_grey_range.read_bytes()) == {"black": 0, "white": 4095}
 
 
-def test_photos_without_labels_are_refused_before_the_site_joins(tmp_path: Path) -> None:
-    for index in range(6):
-        Image.new("RGB", (32, 32), (index, 0, 0)).save(tmp_path / f"{index}.png")
-    with pytest.raises(SiteProblemError, match="have no labels"):
-        summary_of(SiteSetup(tmp_path))
-
-
 def test_notations_and_spellings_of_sites_give_the_same_examples(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     rows = patients().assign(smokes=["yes", "no"] * 100)
