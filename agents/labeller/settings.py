@@ -12,7 +12,6 @@ from pydantic import BeforeValidator, Field, SecretStr, ValidationError, WrapVal
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from fedbus.agents.core.labels.errors import ApiAddressError, ApiKeyMissingError, ApiKeyUnusableError
-from fedbus.agents.core.labels.labels import MIN_PROBABILITY
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
 from fedbus.agents.labeller.known_models import CONVNEXT_MIN_PROBABILITY, traits_of
 from fedbus.agents.runtime.machine import cache_folder
@@ -101,7 +100,7 @@ class LabellerSettings(BaseSettings):
         default=88.0, ge=0, le=100, description="minimum similarity for answers that are spelled differently"
     )
     min_probability: Annotated[float, Field(ge=0, lt=1), WrapValidator(_probability)] = Field(
-        default=MIN_PROBABILITY,
+        default=0.4,
         description="probability that an image classifier must give its best class; other images get no label. "
         "SigLIP compares that class only with the choice of none. "
         f"The default for ConvNeXt-tiny is {CONVNEXT_MIN_PROBABILITY}",

@@ -44,7 +44,7 @@ class ZeroShotClassifier:
 
     def raw_labels(self, features: NDArray[np.float32]) -> list[RawLabel]:
         """Return the raw labels for the image encoder's features [n, width]."""
-        return raw_labels_of(self.teacher, features, self._min_probability)
+        return raw_labels_of(self.teacher, features)
 
 
 def captions_of(classes: Sequence[str], descriptions: Mapping[str, str]) -> list[str]:

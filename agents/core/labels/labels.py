@@ -20,8 +20,6 @@ from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.bus.schemas.values import Ref
 
-MIN_PROBABILITY = 0.4
-"""The default of the probability that a model must give an image's class."""
 _MAX_RAW_LABEL = 500
 """Most characters of a raw label that ``images.labelled`` can hold."""
 MAX_DATA_BYTES = 318 * 1024

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.caption_teacher import CaptionTeacher
 from fedbus.agents.core.labels.combining import with_answers
-from fedbus.agents.core.labels.labels import MIN_PROBABILITY, RawLabel, likeliest, settle
+from fedbus.agents.core.labels.labels import RawLabel, likeliest, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.learning.class_sums import unit_rows
 from fedbus.agents.core.schemas.photo_labels import Answer
@@ -19,12 +19,12 @@ _AT_ONCE = 1_000
 """Photos whose features are in memory as float64 at the same time."""
 
 
-def raw_labels_of(teacher: CaptionTeacher, features: NDArray[np.float32], min_probability: float) -> list[RawLabel]:
+def raw_labels_of(teacher: CaptionTeacher, features: NDArray[np.float32]) -> list[RawLabel]:
     """Return the raw labels for the image encoder's features [n, width]."""
 
     def raw_label(probabilities: NDArray[np.float64], embedding: NDArray[np.float16]) -> RawLabel:
         # Doubt between two classes is no reason to leave a photo out. Only one that fits none of them gets no label.
-        failure = "" if probabilities.sum() >= min_probability else "unknown"
+        failure = "" if probabilities.sum() >= teacher.min_probability else "unknown"
         best = likeliest(teacher.classes, probabilities, least=0)
         return replace(best, failure=failure, embedding=embedding.tobytes())
 
@@ -33,10 +33,10 @@ def raw_labels_of(teacher: CaptionTeacher, features: NDArray[np.float32], min_pr
 
 
 def answers_of(teacher: CaptionTeacher, features: NDArray[np.float32], classes: Sequence[str]) -> list[Answer]:
-    """Return the answers that a labeller with its default settings gives in a run with these classes."""
+    """Return the answers that the labeller gives in a run with these classes and with class sums."""
     matcher = LabelMatcher(classes)
     answers: list[Answer] = []
     for start in range(0, len(features), _AT_ONCE):
-        raw_labels = raw_labels_of(teacher, features[start : start + _AT_ONCE], MIN_PROBABILITY)
-        answers += with_answers(settle(raw_labels, matcher), least=MIN_PROBABILITY).answers
+        raw_labels = raw_labels_of(teacher, features[start : start + _AT_ONCE])
+        answers += with_answers(settle(raw_labels, matcher), least=teacher.min_probability).answers
     return answers

@@ -93,7 +93,7 @@ class Collector:
         self._run = run
         self._folder = run.site_folder or run.folder
         self._teacher = teacher_of(run)
-        self._encoder = RunEncoder(run, self._teacher.captions.shape[1])
+        self._encoder = RunEncoder(run, self._teacher.width)
         self._noted: set[str] = set()
         self._unreadable: dict[str, Unreadable] = {}
         self._answers: dict[str, Answer] = {}

@@ -19,7 +19,7 @@ from PIL import Image
 from PIL.PngImagePlugin import PngInfo
 
 from fedbus.agents.core.labels.combining import with_answers
-from fedbus.agents.core.labels.labels import MIN_PROBABILITY, settle
+from fedbus.agents.core.labels.labels import settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.labeller.classifiers import open_classifier
@@ -39,6 +39,7 @@ from tests.support.builders import ANY_REF, config, run_started
 from tests.support.photo_sites import CLASSES, TEACHER_ACCURACY, class_of, photo, write_photos, write_teacher
 
 PHOTOS = Path("photos")
+MIN_PROBABILITY = 0.4
 TOOL_HEADER = "annotation_id,annotator,choice,created_at,id,image,lead_time"
 
 
