@@ -54,6 +54,7 @@ export const PROBLEMS = {
   other_unit: 'a column of its table has another unit',
   unknown_class: 'it has a class that the run lacks',
   unfit_data: 'its data do not fit the model',
+  no_labels: 'its photos have no labels, and need a run with --classes',
   other_code: 'it has other code than the run',
   code_failed: 'its code raised an error',
   code_timeout: 'its code exceeded the time limit',

@@ -19,7 +19,7 @@ from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.studies.model import StudyProgress
 from fedbus.statistics.studies.results import StudyResult
 
-DECIDED = (5, "62b2dba2dfcb")
+DECIDED = (5, "7513f3907d06")
 """The version, and the digest of its messages."""
 MESSAGES = (
     *(ClientMessage, ServerMessage, WholeUpdate, events.SiteEvaluation, SiteRuns, SiteStatus, HelpedRuns),
