@@ -41,7 +41,7 @@ def photo_id(pixels: Pixels) -> str:
 
 def thumbnail_of(pixels: Pixels) -> bytes:
     """Return a photo as JPEG."""
-    image = _image(pixels)
+    image = image_of(pixels)
     image.thumbnail((THUMBNAIL_SIDE, THUMBNAIL_SIDE))
     return as_jpeg(image)
 
@@ -68,12 +68,12 @@ class Recogniser:
     def __init__(self, photos: Sequence[Pixels] | Pixels) -> None:
         self._photos = photos
         step = max(1, len(photos) // _RIVALS)
-        self._rivals = {index: _sketch(_image(photos[index])) for index in range(0, len(photos), step)}
+        self._rivals = {index: _sketch(image_of(photos[index])) for index in range(0, len(photos), step)}
 
     def shows(self, thumbnail: bytes, index: int) -> bool:
         """Return whether the thumbnail is like the photo with this index, and much less like the others."""
         earlier = _sketch(Image.open(io.BytesIO(thumbnail)))
-        present = _sketch(_image(self._photos[index]))
+        present = _sketch(image_of(self._photos[index]))
         difference, earlier_crop, present_crop = min(_alignments(earlier, present))
         if difference > _MOST_DIFFERENCE:
             return False
@@ -93,7 +93,8 @@ def _alignments(earlier: Image.Image, present: Image.Image) -> Iterator[tuple[fl
                 yield _difference(whole_earlier, _view(present, crop)), _WHOLE, crop
 
 
-def _image(pixels: Pixels) -> Image.Image:
+def image_of(pixels: Pixels) -> Image.Image:
+    """Return a photo [height, width, channels] as an image, without transparency."""
     has_colours = pixels.shape[2] >= 3
     return Image.fromarray(pixels[:, :, :3] if has_colours else pixels[:, :, 0])
 

@@ -24,7 +24,17 @@ SENT_LOG = "sent.jsonl"
 SHOWN_DIGEST = 12
 """Characters of a digest, as in all other messages."""
 NoteKind = Literal[
-    "asked", "approved", "refused", "ended", "asks", "does_not_ask", "held_back", "released", "budget", "protections"
+    "asked",
+    "approved",
+    "refused",
+    "ended",
+    "asks",
+    "does_not_ask",
+    "held_back",
+    "released",
+    "budget",
+    "protections",
+    "grouped",
 ]
 
 

@@ -24,6 +24,7 @@ _NOTES: dict[NoteKind, str] = {
     "does_not_ask": "{by} has set the site to take part without asking",
     "budget": "{by} has set the privacy budget for each row",
     "protections": "{by} has started the site with these protections, which its folder remembers",
+    "grouped": "{study}: put new photos into groups, in which they stay",
     "held_back": "held back its data",
     "released": "stopped holding back its data",
 }

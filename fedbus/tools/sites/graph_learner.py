@@ -39,6 +39,7 @@ class GraphLearner(SiteLearner[Vector]):
         self._halves = data.halves
         """The indices of the two halves of the held-out examples, or None if they are too few to score a model."""
         self._minimum_of_scores = setup.minimum_of_scores(run)
+        self._training_persons = data.training_persons
         self._held_out_persons = data.held_out_persons
         self._has_full_class = data.has_full_class
         self._training_examples = training.examples

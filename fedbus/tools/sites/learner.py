@@ -19,6 +19,8 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.code_manifest import AnyManifest
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
@@ -128,6 +130,12 @@ class SiteRun:
     has_approved_small_cells: bool = False
     is_approved: bool = False
     site_folder: Path | None = None
+
+    @property
+    def groups_photos(self) -> bool:
+        """Whether the site sends class sums of photos, which it computes from the means of groups."""
+        takes_photos = isinstance(self.manifest, ArtifactManifest) and isinstance(self.manifest.model, ImageSpec)
+        return takes_photos and self.started.config.has_class_sums
 
     @property
     def own_schema(self) -> Path:

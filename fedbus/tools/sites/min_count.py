@@ -76,11 +76,11 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     schema = _schema_of(first, run)
     continuous_label = _continuous_label(schema, run)
 
-    # Rare classes stay in three cases. The site's own code may need each class. A continuous outcome has no real
-    # classes, and is merged below. In windows of running text, the label is just the text's next token. Such windows
-    # are tokens without a ``vocabulary``, which only texts to classify have.
+    # Rare classes stay in four cases. The site's own code may need each class. Groups hide photos of any class. A
+    # continuous outcome has no real classes, and is merged below. In windows of running text, the label is just the
+    # text's next token. Such windows are tokens without a ``vocabulary``, which only texts to classify have.
     are_windows = first.form.name == "tokens" and not first.vocabulary
-    keeps_rare_classes = setup.code or continuous_label or are_windows
+    keeps_rare_classes = setup.code or run.groups_photos or continuous_label or are_windows
     fewest = 1 if keeps_rare_classes else setup.min_count
     is_full = _counts(training, classes) >= fewest
     # Even where rare classes stay, too few persons in all allow no training, unless the site runs its own code.

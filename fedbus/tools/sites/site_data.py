@@ -44,6 +44,7 @@ class SiteExamples(NamedTuple):
         halves: the indices of the held-out examples that select the best round, and of those that measure it. They
             are None if the site has too few to score a model.
         has_full_class: whether any class has `--min-count` persons. If not, the examples are blank.
+        training_persons: the person of each training example.
         held_out_persons: the person of each held-out example.
     """
 
@@ -51,6 +52,7 @@ class SiteExamples(NamedTuple):
     held_out: DecodedDataset
     halves: tuple[Rows, Rows] | None
     has_full_class: bool
+    training_persons: Persons
     held_out_persons: Persons
 
 
@@ -88,8 +90,9 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     training_persons, held_out_persons = examples.persons
     if not examples.has_full_class:
         log.warning(
-            "no class has %d %s, so this site sends empty updates and no scores; to train on its data, "
+            "%s %d %s, so this site sends empty updates and no scores; to train on its data, "
             "join again with a lower --min-count",
+            "a group of photos needs" if run.groups_photos else "no class has",
             setup.min_count,
             f"persons ({training_persons.column})" if training_persons.recur else "training examples",
         )
@@ -118,7 +121,7 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     assert examples.training.labels is not None
     classes = tuple(sorted(set(examples.training.labels.tolist())))
     keep_findings(run, findings, fingerprint, trains=examples.has_full_class, persons=counts, classes=classes)
-    return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class, held_out_persons)
+    return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class, *examples.persons)
 
 
 def _invalid_value_findings(encoder: Encoder, setup: SiteSetup) -> Iterator[Finding]:

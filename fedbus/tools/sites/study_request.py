@@ -221,6 +221,11 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
         update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
         if config.table_fit == "linear" and not config.row_epsilon:
             update += "; if persons recur at any site, their number and the summed products of their gradients"
+    elif run.groups_photos:
+        update = (
+            "for each class, the number of its photos and the sum of their vectors from the encoder; over all vectors, "
+            "the total length and the sums of products (the Gram matrix)"
+        )
     elif config.has_class_sums:
         update = (
             f"for each class with at least {number_of(terms.setup.min_count, 'examples')}, their number and the sum of "
@@ -236,7 +241,9 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     if config.fit:
         yield from _minimum_lines(terms.setup, config)
         yield "sends on joining: the names of columns with small cells, or with invalid values"
-    if config.has_class_sums:
+    if run.groups_photos:
+        yield from _group_lines(terms.setup.min_count)
+    elif config.has_class_sums:
         yield _revealed_line(run)
     if terms.setup.keeps_scores:
         yield "scores: stay at the site"
@@ -264,11 +271,12 @@ def _minimum_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:
 
 
 def _group_lines(min_count: int) -> Iterator[str]:
-    """Describe how the groups of ``photos/kept_groups.py`` protect photos, and what their sums still reveal."""
+    """Describe how the groups of ``photos/grouping.py`` protect photos, and what their sums still reveal."""
     if min_count == 1:
         yield (
             "reveals: single photos' vectors and classes, because --min-count 1 forms no groups. Whoever has the sums "
-            "can test whether a given photo is among them, and may reconstruct what it shows"
+            "can test whether a given photo is among them, and may reconstruct what it shows. If this site has sent "
+            "groups before, they may then show their removed photos too"
         )
         return
     yield (

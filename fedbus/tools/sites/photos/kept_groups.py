@@ -1,15 +1,49 @@
-"""Keep a site's groups of photos in its folder, so that all rounds and runs send the same means."""
+"""Keep a site's groups of photos in its folder, so that all rounds and runs send the same means.
+
+``grouping.py`` has the rules. The record is replaced as a whole, and is on the disk before any sums are computed. The
+audit trail then notes how many photos it has, which later shows whether the record is lost or an old backup.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import hashlib
+import logging
+import threading
+import zipfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from itertools import islice
+from pathlib import Path
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
 
-from fedbus.class_sums.groups import Group, new_groups
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.formats import StoredFormat
+from fedbus.bus.process.files import replacing
+from fedbus.bus.process.systems import sync_folder
+from fedbus.class_sums.groups import Group
 from fedbus.data.person_counts import EACH_ROW, Persons
-from fedbus.tools.sites.learner import SiteRun
+from fedbus.data.wording import number_of
+from fedbus.tools.sites.audit import last_note, write_note
+from fedbus.tools.sites.learner import SiteProblemError, SiteRun
+from fedbus.tools.sites.photos.grouping import Grouping, KeptGroup, PresentPhotos, grouping_of
+from fedbus.tools.sites.photos.sketches import sketch_of, stacked
+
+GROUPS_FILE = "groups.npz"
+GROUPS_FORMAT = StoredFormat("the record of the groups", 1)
+_MEANS = "means_"
+_OWNERS = "owners_"
+"""Prefixes of two arrays for each encoder: the means, and the numbers of their groups."""
+_LOST_HINT = (
+    "restore the latest one from a backup. A new folder for the site (--out) forms other groups, and the "
+    "coordinator may then find single photos by comparing the sums"
+)
+_ONE_RUN = threading.Lock()
+"""Runs are threads of one process. The lock of the site's folder keeps other processes out."""
+log = logging.getLogger(__name__)
 
 
 def kept_groups(
@@ -18,16 +52,123 @@ def kept_groups(
     features: NDArray[np.floating],
     weights: NDArray[np.floating],
     min_count: int,
+    picture_of: Callable[[int], Image.Image],
     persons: Persons = EACH_ROW,
 ) -> list[Group]:
     """Return the groups whose sums may leave, after storing them. Log how many photos are in none.
 
     Args:
-        ids: those of the site's present training photos, to which the groups' indices refer.
+        ids: those of the site's present training photos, to which all indices refer.
         features: [photos, width], from the run's encoder.
         weights: how much each photo counts in each class, [photos, classes].
+        picture_of: returns the photo with an index, in any size. Copies are recognised by it.
 
     Raises:
-        SiteProblemError: the record of the earlier groups is lost or damaged.
+        SiteProblemError: the record of the earlier groups is lost or damaged, or the features are no numbers.
+        LaterFormatError: a later version has written it.
     """
-    return new_groups(features, weights, min_count)
+    if not np.isfinite(features).all():
+        raise SiteProblemError("failed", "the encoder gives values that are not finite", hint="tell the coordinator")
+    encoder = _encoder_of(run, features.shape[1])
+    photos = PresentPhotos(ids, encoder, features, weights, lambda index: sketch_of(picture_of(index)), persons)
+    folder = run.site_folder or run.folder
+    path = folder / GROUPS_FILE
+    with _in_turn(run.check):
+        kept = read_groups(path)
+        note = last_note(folder, "grouped")
+        noted = note["record"]["photos"] if note else 0
+        if _count(kept) < noted:
+            state = f"has only {_count(kept):,}" if kept else "is missing"
+            message = f"this site has put {noted:,} photos into groups, but their record {path.absolute()} {state}"
+            raise SiteProblemError("failed", message, hint=_LOST_HINT)
+        grouping = grouping_of(kept, photos, min_count, run.check)
+        if grouping.kept != kept:
+            write_groups(path, grouping.kept)
+        # This also makes up for a note that a kill has prevented.
+        if (count := _count(grouping.kept)) > noted:
+            line = f"{number_of(count, 'photos')} in {number_of(len(grouping.kept), 'groups')} so far"
+            write_note(folder, "grouped", study=run.started.run, lines=[line], record={"photos": count})
+    for sentence in _sentences(grouping, photos, min_count):
+        log.info("%s: %s", run.started.run, sentence)
+    return grouping.sent
+
+
+@contextmanager
+def _in_turn(check: Callable[[], None]) -> Iterator[None]:
+    while not _ONE_RUN.acquire(timeout=0.5):
+        check()
+    try:
+        yield
+    finally:
+        _ONE_RUN.release()
+
+
+def _encoder_of(run: SiteRun, width: int) -> str:
+    """Return a digest of the frozen layers and their input. It depends neither on the classes nor on the engine."""
+    manifest = run.manifest
+    assert isinstance(manifest, ArtifactManifest)
+    layers = [file.sha256 for role, file in sorted(manifest.files.items()) if "prefix" in role or role == "weights"]
+    inputs = manifest.model.model_dump_json(exclude={"classes", "parameters_total"})
+    return hashlib.sha256(f"{layers} {inputs} {width}".encode()).hexdigest()
+
+
+def _count(groups: Sequence[KeptGroup]) -> int:
+    return sum(len(group.sketches) for group in groups)
+
+
+def _sentences(grouping: Grouping, photos: PresentPhotos, min_count: int) -> Iterator[str]:
+    sent = sum(len(group.photos) for group in grouping.sent)
+    if min_count == 1:
+        yield f"the sums are those of {number_of(sent, 'single photos')}, because --min-count 1 forms no groups"
+        return
+    if sent:
+        yield f"the sums are those of {number_of(sent, 'photos')} in {number_of(len(grouping.sent), 'groups')}"
+    if grouping.copies:
+        yield f"copies or near copies of another photo, which fill no group: {grouping.copies:,}"
+    if grouping.waiting:
+        members = "persons" if photos.persons.recur else "different new photos"
+        yield f"photos that wait until {min_count} {members} can form a group (--min-count): {grouping.waiting:,}"
+    if left_out := len(photos.ids) - sent - grouping.waiting:
+        yield f"photos that are left out, because their groups have lost photos or are below --min-count: {left_out:,}"
+
+
+def read_groups(path: Path) -> list[KeptGroup]:
+    """Return the stored groups, or none if there is no file. Raise SiteProblemError if it is damaged."""
+    try:
+        with path.open("rb") as file, np.load(file) as stored:
+            GROUPS_FORMAT.refuse_later(int(stored["format"]), path)
+            return _groups_in(dict(stored))
+    except FileNotFoundError:
+        return []
+    except (OSError, EOFError, ValueError, KeyError, NotImplementedError, zipfile.BadZipFile) as error:
+        message = f"cannot read the record of this site's groups, {path.absolute()}"
+        raise SiteProblemError("failed", message, hint=_LOST_HINT) from error
+
+
+def _groups_in(arrays: dict[str, Any]) -> list[KeptGroup]:
+    means: list[dict[str, Any]] = [{} for _ in arrays["sizes"]]
+    for encoder in (name.removeprefix(_MEANS) for name in arrays if name.startswith(_MEANS)):
+        for number, mean in zip(arrays[_OWNERS + encoder], arrays[_MEANS + encoder], strict=True):
+            means[number][encoder] = mean
+    photos = zip(arrays["ids"].tolist(), arrays["sketches"], strict=True)
+    sketches = [dict(islice(photos, count)) for count in arrays["counts"]]
+    return [*map(KeptGroup, sketches, arrays["sizes"].tolist(), means, strict=True)]
+
+
+def write_groups(path: Path, groups: Sequence[KeptGroup]) -> None:
+    """Replace the stored groups. Their photos follow each other in ``ids`` and ``sketches``."""
+    sketches = {name: sketch for group in groups for name, sketch in group.sketches.items()}
+    arrays: dict[str, Any] = {
+        "format": GROUPS_FORMAT.number,
+        "ids": [*sketches],
+        "sketches": stacked(sketches.values()),
+        "counts": [len(group.sketches) for group in groups],
+        "sizes": [group.size for group in groups],
+    }
+    for number, group in enumerate(groups):
+        for encoder, mean in group.means.items():
+            arrays.setdefault(_OWNERS + encoder, []).append(number)
+            arrays.setdefault(_MEANS + encoder, []).append(mean)
+    with replacing(path, mode=0o600) as file:
+        np.savez(file, **arrays)
+    sync_folder(path.parent)

@@ -5,6 +5,7 @@ The photos go through the encoder once. Each round then reads the latest labels,
 
 from __future__ import annotations
 
+import io
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from functools import cached_property, partial
 from pathlib import Path
 
 import numpy as np
+from PIL import Image
 
 from fedbus.agents.core.labels.teaching import Lesson
 from fedbus.agents.core.learning.class_sums import HeadShape
@@ -161,7 +163,11 @@ class PhotoLearner(SiteLearner[Vector]):
             photos = labelled.collection.training
             lesson = labelled.lesson
             weights = lesson.weights(lesson.guesses)
-            groups = kept_groups(self._run, photos.ids, photos.features, weights, self._setup.min_count)
+
+            def picture_of(photo: int) -> Image.Image:
+                return Image.open(io.BytesIO(labelled.collection.thumbnail(photos.ids[photo])))
+
+            groups = kept_groups(self._run, photos.ids, photos.features, weights, self._setup.min_count, picture_of)
             self._scorer = PhotoScorer(labelled.collection, lesson, groups, labelled.labels.tests)
         return self._scorer
 
