@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.class_sums.taught import LABELS_OF_A_REVIEW
 from fedbus.tools.sites.learner import SiteSetup
 
 
@@ -14,9 +15,12 @@ def taught_lines(setup: SiteSetup, config: RunConfig, on_groups: Iterable[str]) 
     yield "sends on joining: whether it has enough photos, or the kind of a problem"
     times = "once" if config.rounds == 1 else f"whenever the coordinator starts a round, up to {config.rounds:,} times"
     yield (
-        f"sends {times}: for each class, the number of photos, the sum of their vectors, and whether you have given it "
-        "to any photo; over all vectors, the total length and the sums of products (the Gram matrix). New labels and "
-        "photos go into the next round without a further approval"
+        f"sends {times}: for each class, the number of photos and the sum of their vectors; over all vectors, the "
+        "total length and the sums of products (the Gram matrix). New labels and photos need no further approval"
+    )
+    yield (
+        "sends with these sums: which classes you have given to any photo, whether you have given at least "
+        f"{LABELS_OF_A_REVIEW} labels (else your photos count less), and how many photos keep the teacher's class"
     )
     yield from on_groups
     yield (

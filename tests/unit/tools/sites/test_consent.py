@@ -204,6 +204,40 @@ def test_a_site_with_a_budget_refuses_class_sums(run: SiteRun) -> None:
             step(setup, with_sums)
 
 
+def with_teacher(run: SiteRun, **settings: object) -> SiteRun:
+    labelling = run.started.config.labelling.model_copy(update={"provider": "model"})
+    run = configured(run, strategy="class-sums", code_digest="", labelling=labelling, sites=("lyon",), **settings)
+    return replace(run, dataset=run.dataset.model_copy(update={"table": None, "teacher": ANY_REF}))
+
+
+@pytest.mark.parametrize(
+    ("option", "problem", "advice"),
+    [
+        ({"budget": RowBudget(Path(), 3.0)}, "needs_noise", "without --epsilon"),
+        ({"code": "a.py"}, "other_code", "--forget code"),
+    ],
+)
+def test_a_site_with_a_budget_or_own_code_refuses_a_teacher(
+    run: SiteRun, option: dict, problem: str, advice: str
+) -> None:
+    terms = replace(TERMS, setup=replace(TERMS.setup, **option))
+    assert run_request(terms, with_teacher(run), "first").lines
+    with pytest.raises(SiteProblemError) as refusal:
+        check_terms(terms.setup, with_teacher(run))
+    assert refusal.value.problem == problem
+    assert advice in refusal.value.hint
+
+
+def test_the_request_of_a_run_with_a_teacher_follows_masks_and_kept_scores(run: SiteRun) -> None:
+    def topics(terms: SiteTerms = TERMS, **settings: object) -> set[str]:
+        return {line.partition(":")[0] for line in run_request(terms, with_teacher(run, **settings), "first").lines}
+
+    assert topics() >= {"stays here", "groups", "reveals", "reveals over time", "sends for each model"}
+    assert topics(protection=ProtectionSpec()) - topics() == {"reveals despite secure aggregation"}
+    keeping = replace(TERMS, setup=replace(TERMS.setup, keeps_scores=True))
+    assert topics() ^ topics(keeping) == {"scores", "sends for each model"}
+
+
 @pytest.mark.quick
 def test_a_request_says_what_depends_on_the_kind_of_run(run: SiteRun) -> None:
     dataset = run.dataset.model_copy(update={"table": None, "examples": None})
