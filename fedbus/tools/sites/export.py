@@ -32,7 +32,7 @@ from fedbus.tools.analysis.paper.document import Paper
 from fedbus.tools.analysis.paper.files import paper_files
 from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
 from fedbus.tools.analysis.report.write import html_file, replace_report
-from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.analysis.run_model import RunModel, fetched_model
 from fedbus.tools.run_control.run_models import find_models
 from fedbus.tools.sites.learner import SiteRun
 from fedbus.tools.sites.participant import Participant
@@ -91,12 +91,9 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     async def write(number: int, out: Path) -> None:
         bus = bus_with(events, run, [*shared, found.models[number]])
         async with fetched_model(bus, started, number) as model:
-            local = replace(model, doubts=(*model.doubts, *doubts))
+            local = replace(with_own_grey_range(model, run), doubts=(*model.doubts, *doubts))
             if own_schema:
                 local = replace(local, table=own_schema.table, scaling=own_schema.scaling)
-            if run.own_grey_range.exists() and isinstance(model.manifest, ArtifactManifest):
-                grey_range = GreyRange.model_validate_json(run.own_grey_range.read_bytes())
-                local = replace(local, manifest=as_trained(model.manifest, None, grey_range))
             # The second result would explain why a default format is missing.
             formats, _ = possible_formats(model)
             write_model_files(local, out, formats)
@@ -114,6 +111,14 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
             for name, content in report.items():
                 write_atomically(staged / name, content)
     return folders
+
+
+def with_own_grey_range(model: RunModel, run: SiteRun) -> RunModel:
+    """Return the model that reads images of more than 8 bits as the site has done, if it has any."""
+    if not (run.own_grey_range.exists() and isinstance(model.manifest, ArtifactManifest)):
+        return model
+    grey_range = GreyRange.model_validate_json(run.own_grey_range.read_bytes())
+    return replace(model, manifest=as_trained(model.manifest, None, grey_range))
 
 
 def _export_paper(events: EventLog, run: SiteRun, folder: Path) -> dict[int, Path]:

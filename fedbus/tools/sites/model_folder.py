@@ -20,7 +20,7 @@ from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.process.systems import shell_line
 from fedbus.tools.analysis.model_export import write_model
 from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
-from fedbus.tools.sites.export import bus_with
+from fedbus.tools.sites.export import bus_with, with_own_grey_range
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.tools.sites.run_feed import RunFeed
 
@@ -125,7 +125,7 @@ class ModelFolder:
 
         async def write() -> None:
             async with fetched_model(bus, run.started, published.round, roles=roles) as model:
-                described = replace(model, own_scores=version.scores)
+                described = replace(with_own_grey_range(model, run), own_scores=version.scores)
                 write_model(described, self._folder, [ExportFormat.INT8 if is_small else ExportFormat.ONNX])
 
         asyncio.run(write())

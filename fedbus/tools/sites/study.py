@@ -108,6 +108,8 @@ def settings_line(config: RunConfig) -> str:
     if config.is_study:
         # Its other settings are fixed, or are in the request's lines on masks and the minimum.
         return f"sites: {', '.join(config.sites)}; each round waits for all of them"
+    if config.teaches_sites:
+        return f"sites: {', '.join(config.sites)}; a round goes on without those that are away"
     values = config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE))
     settings = dict(flat(file_names(values)))
     if not config.code_digest:

@@ -21,7 +21,6 @@ from fedbus.data.wording import number_of
 from fedbus.tools.sites.consent import DECISION_EVERY_S, Consent
 from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.file_versions import stamp_of
-from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.model_folder import ModelFolder
 from fedbus.tools.sites.participant import Participant
 from fedbus.tools.sites.photos.participant import PhotoParticipant
@@ -76,6 +75,8 @@ class PhotoFollower:
         """Is set unless a reading is due or under way."""
         self._scored: ModelPublished | None = None
         """The model whose scores the log has."""
+        self._remarks: list[str] = []
+        """Those on its scores. The log does not repeat them for the next model."""
         self._labels = OwnLabels({}, {})
         """Those that the log has last summed up."""
         self._labels_stamp = 0
@@ -135,13 +136,7 @@ class PhotoFollower:
         self._changes = self._site.data.changes
         self._read.clear()
         self._wanted.clear()
-        try:
-            await self._worker.do("reading the photos", partial(self._learner.refresh, self._feed.check_open))
-        except SiteProblemError as error:
-            if is_first:
-                raise
-            # A drive can be away for a moment, or somebody is moving folders.
-            log.warning("%s: goes on with the photos that it has read before: %s", self._run, error.with_hint)
+        await self._worker.do("reading the photos", partial(self._learner.refresh, self._feed.check_open))
         if is_first:
             self._labels = await self._worker.do("reading the labels", self._learner.labels)
         if is_for_task:
@@ -152,6 +147,8 @@ class PhotoFollower:
             self._learner.explain_lack()
         elif not joined.problem and not self._can_send:
             log.info("%s: has enough photos now, and takes part in the next round", self._run)
+        elif not joined.problem and is_first:
+            log.info("%s: is ready; leave the site running, so that each round gets its latest labels", self._run)
         await self._tell(joined)
         if not self._wanted.is_set():
             self._read.set()
@@ -194,7 +191,9 @@ class PhotoFollower:
         figures, *remarks = scores.lines(unconfirmed, sent)
         log.info("%s: round %d at this site: %s", self._run, published.round, figures)
         for remark in remarks:
-            log.info("%s: %s", self._run, remark)
+            if remark not in self._remarks:
+                log.info("%s: %s", self._run, remark)
+        self._remarks = remarks
         self._scored = published
         self._models.describe(published, scores.lines(unconfirmed))
 

@@ -21,7 +21,6 @@ from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, Problem
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.class_sums.settings import head_shape
 from fedbus.class_sums.taught import TaughtSums
 from fedbus.data.wording import number_of
@@ -59,8 +58,8 @@ class PhotoLearner(SiteLearner[Vector]):
         self._setup = setup
         self._run = run
         self._name = run.started.run
-        self._shape = _checked_shape(run)
         self._collector = Collector(setup, run)
+        self._shape = _checked_shape(run)
         self._review = SiteReview(run.site_folder or run.folder, self._name, partial(log.warning, "%s: %s", self._name))
         self._labelled: _Labelled | None = None
         self._scorer: PhotoScorer | None = None
@@ -167,7 +166,8 @@ class PhotoLearner(SiteLearner[Vector]):
             def picture_of(photo: int) -> Image.Image:
                 return Image.open(io.BytesIO(labelled.collection.thumbnail(photos.ids[photo])))
 
-            groups = kept_groups(self._run, photos.ids, photos.features, weights, self._setup.min_count, picture_of)
+            size = self._setup.min_count
+            groups = kept_groups(self._run, photos.ids, photos.features, weights, size, picture_of, photos.persons)
             self._scorer = PhotoScorer(labelled.collection, lesson, groups, labelled.labels.tests)
         return self._scorer
 
@@ -183,10 +183,8 @@ class PhotoLearner(SiteLearner[Vector]):
 
 
 def _checked_shape(run: SiteRun) -> HeadShape:
-    """Return the shape of the run's head. Raise SiteProblemError unless the model is one for its classes of photos."""
+    """Return the shape of the run's head. Raise SiteProblemError unless it has the run's classes."""
     manifest = run.manifest
-    if not (isinstance(manifest, ArtifactManifest) and isinstance(manifest.model, ImageSpec)):
-        raise SiteProblemError("failed", "the run has a teacher, but no encoder for photos")
-    if tuple(manifest.model.classes) != run.dataset.classes:
+    if not isinstance(manifest, ArtifactManifest) or tuple(manifest.model.classes) != run.dataset.classes:
         raise SiteProblemError("failed", "the run's model has other classes than the run")
     return head_shape(run.started.config, manifest)
