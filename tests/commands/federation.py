@@ -86,6 +86,9 @@ class Federation:
     def folder(self) -> Path:
         return self.shell.folder
 
+    def data_of(self, name: str) -> str:
+        return f"{name}.csv"
+
     async def invite(self, *names: str) -> None:
         lines = re.findall(r"fedbus site join (\S+) --token (\S+)", await self.shell.run("site", "invite", *names))
         self.url = lines[0][0]
@@ -95,7 +98,7 @@ class Federation:
         """Start a site that needs no approvals. With ``asks``, it has the default, and so needs them."""
         if not asks:
             options = ("--no-ask", *options)
-        words = ("--token", self.tokens[name], "--data", f"{name}.csv", "-o", name, *options)
+        words = ("--token", self.tokens[name], "--data", self.data_of(name), "-o", name, *options)
         self.sites[name] = await self.shell.start("site", "join", url or self.url, *words)
         await self.sites[name].says("is connected")
         return self.sites[name]
