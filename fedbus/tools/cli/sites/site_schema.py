@@ -118,7 +118,7 @@ async def schema(
         _print([f"{heading}, without any covariate", *remarks, f"next: add the columns to {out}"])
         return
     dataset, _ = read_schema(out)
-    lines = [f"{heading}: {dataset.form}", _label_in_words(dataset), *remarks]
+    lines = [f"{heading}: {_form_in_words(dataset)}", _label_in_words(dataset), *remarks]
     if dataset.table and not event:
         lines.append("--model additive predicts; --model linear gives coefficients with intervals and p-values")
     if offers.with_budget:
@@ -224,6 +224,12 @@ def _model_options(dataset: DatasetManifest) -> str:
     if dataset.image:
         return f" --model {FEW_PHOTOS_MODEL}"
     return f" --model {TEXT_MODEL}" if dataset.vocabulary else ""
+
+
+def _form_in_words(dataset: DatasetManifest) -> str:
+    if dataset.image is None:
+        return str(dataset.form)
+    return f"photos, which each site scales for the run's --model, or else to {dataset.form}"
 
 
 def _label_in_words(dataset: DatasetManifest) -> str:
