@@ -106,16 +106,20 @@ class PhotoListing:
 
     def _of_folder(self, folder: Path) -> list[PhotoFile]:
         """Return all files below a folder. A table's label replaces that of a class folder."""
-        has_own_records = self.leave_out is not None and self.leave_out.resolve() != folder.resolve()
+        is_sites_folder = self.leave_out is not None and self.leave_out.resolve() == folder.resolve()
         sources = folder_sources(
             folder,
-            leave_out=self.leave_out if has_own_records else None,
+            leave_out=None if is_sites_folder else self.leave_out,
             without=self.without,
             known_classes=self._names,
-            note=self.note,
+            note=_ignore,
         )
-        # Tables are no damaged photos.
-        sources = [source for source in sources if not is_table_name(Path(source.name))]
+        # Tables and the site's own records are no damaged photos. Any other file may be a photo without an ending.
+        sources = [
+            source
+            for source in sources
+            if has_image_suffix(source.name) or not (is_sites_folder or is_table_name(Path(source.name)))
+        ]
         files = {file.source.name: file for file in self._labelled(SiteSource(sources))}
         for table in label_tables(folder):
             for row in self._rows_beside(table, files):
@@ -211,7 +215,7 @@ def with_reasons(problems: dict[str, str]) -> str:
 
 
 def _ignore(sentence: str) -> None:
-    """Drop a note of the readers of tables, which advise options of ``fedbus data prepare``."""
+    """Drop a note of the readers, which count hidden files, and advise options of ``fedbus data prepare``."""
 
 
 def _has_tables(folder: Path) -> bool:

@@ -27,6 +27,7 @@ from fedbus.data.wording import counted, number_of
 from fedbus.tools.sites.data_files import data_errors_as_problems
 from fedbus.tools.sites.file_versions import stamp_of
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.photos.kept_groups import GROUPS_FILE, read_groups
 from fedbus.tools.sites.photos.one_pass import OnePass, Unreadable
 from fedbus.tools.sites.photos.record import Record, Side, opened_record
 from fedbus.tools.sites.photos.run_encoder import RunEncoder, teacher_of
@@ -184,7 +185,11 @@ class Collector:
     def _sides(self, photos: Mapping[str, PhotoFile], record: Record) -> dict[str, bool]:
         """Return whether each photo is held out, after storing that."""
         stored = record.sides()
-        known = {id_: side.is_held_out for id_, side in stored.items()}
+        known = {}
+        if photos.keys() - stored.keys():
+            # A run with a schema may have grouped them, or the record of the photos may be an old backup.
+            known = {id_: False for group in read_groups(self._folder / GROUPS_FILE) for id_ in group.sketches}
+        known |= {id_: side.is_held_out for id_, side in stored.items()}
         # A file that was edited, or saved again, still has its name.
         replaced = {side.file: side.is_held_out for id_, side in stored.items() if id_ not in photos}
         for id_, file in photos.items():

@@ -72,6 +72,7 @@ class OnePass:
         self._by_content = record.photos_by_content()
         self._passed = record.with_features(encoder.digest)
         self._grey_range = record.grey_range()
+        self._has_read_levels = False
         self._grey_lock = threading.Lock()
         self._new: list[ImageSource] = []
         self._encoded = 0
@@ -127,7 +128,7 @@ class OnePass:
                 read = ahead or self._read(source)
                 if isinstance(read, Unreadable):
                     self._unreadable[source.name] = read
-                elif read.pixels is None or read.photo in self._passed:
+                elif read.photo in self._passed:
                     waiting.append(pool.submit(Passed, read.file, read.photo))
                 else:
                     encode = self._encode
@@ -169,10 +170,18 @@ class OnePass:
         return _Read(file, photo or photo_id(pixels), pixels)
 
     def _common_range(self) -> GreyRange | None:
-        """Return the grey range of the site's deep images. The first of them makes this read the others."""
+        """Return the grey range of the site's deep images. The first new one makes this read the others."""
         with self._grey_lock:
-            if self._grey_range is None and (levels := list(self._levels())):
-                self._grey_range = reduce(GreyLevels.merge, levels).range()
+            if not self._has_read_levels and (levels := list(self._levels())):
+                new = reduce(GreyLevels.merge, levels)
+                kept = self._grey_range = self._grey_range or new.range()
+                if new.lowest < kept.black or new.highest > kept.white:
+                    log.warning(
+                        "new images have grey values from %g to %g, which are cut off at the %g to %g of the site's "
+                        "first ones; convert them to that range",
+                        *(new.lowest, new.highest, kept.black, kept.white),
+                    )
+            self._has_read_levels = True
             return self._grey_range
 
     def _levels(self) -> Iterator[GreyLevels]:

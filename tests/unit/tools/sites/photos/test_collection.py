@@ -34,7 +34,10 @@ from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.photos import one_pass
 from fedbus.tools.sites.photos.collection import Collection, Collector, Photos
+from fedbus.tools.sites.photos.grouping import KeptGroup
+from fedbus.tools.sites.photos.kept_groups import GROUPS_FILE, write_groups
 from fedbus.tools.sites.photos.record import RECORD
+from fedbus.tools.sites.photos.sketches import sketch_of
 from tests.support.builders import ANY_REF, config, run_started
 from tests.support.photo_sites import CLASSES, TEACHER_ACCURACY, class_of, photo, write_photos, write_teacher
 
@@ -259,6 +262,25 @@ def test_other_data_are_a_problem_but_a_folder_that_vanishes_is_none(site: Site)
     filled = collector.collect()
     shutil.rmtree(PHOTOS)
     assert collector.collect() is filled
+
+
+def test_a_grouped_photo_is_no_test_photo_even_if_the_record_is_lost(site: Site) -> None:
+    write_photos(PHOTOS, range(30))
+    grouped = site.collect().training.ids
+    sketch = sketch_of(Image.fromarray(photo(0)))
+    write_groups(Path(GROUPS_FILE), [KeptGroup(dict.fromkeys(grouped, sketch), size=30, means={})])
+    RECORD.unlink()
+    write_photos(PHOTOS, range(30, 110))
+    assert len(site.collect().held_out) == 0
+
+
+def test_the_sites_own_files_among_the_photos_are_ignored(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+    write_photos(Path(), range(3))
+    collector = site.collector(Path())
+    first = collector.collect()
+    Path("site.log").write_text("a line")
+    assert collector.collect() is first
+    assert "skipped" not in caplog.text
 
 
 def test_a_later_or_damaged_record_is_refused(site: Site) -> None:
