@@ -13,7 +13,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.data.class_names import FolderLookup
 from fedbus.data.dataset import MANIFEST_NAME, USERS
 from fedbus.data.errors import ImageFileError, PreparationError
-from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, WHOLE
+from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, WHOLE, part_name
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.images.recognising import has_image_suffix, has_images
 from fedbus.data.person_counts import UNKNOWN
@@ -23,7 +23,7 @@ from fedbus.data.preparing.table_images import is_table_name, label_tables
 from fedbus.data.sites.mapping import label_column, photo_classes
 from fedbus.data.sites.reading import open_source, unpacked
 from fedbus.data.sites.source import SiteSource
-from fedbus.data.true_classes import spelling_hint
+from fedbus.data.true_classes import classes_of_folders, listing_of, spelling_hint
 from fedbus.data.wording import Note, counted, listed, number_of, some_of
 
 _SHOWN_FILES = 3
@@ -120,7 +120,7 @@ class PhotoListing:
             for source in sources
             if has_image_suffix(source.name) or not (is_sites_folder or is_table_name(Path(source.name)))
         ]
-        files = {file.source.name: file for file in self._labelled(SiteSource(sources))}
+        files = {file.source.name: file for file in self._labelled(SiteSource(self._sorted(sources)))}
         for table in label_tables(folder):
             for row in self._rows_beside(table, files):
                 file = files[row.source.name]
@@ -128,6 +128,20 @@ class PhotoListing:
                     file = file._replace(source=replace(file.source, label=row.source.label), label=row.label)
                 files[row.source.name] = file._replace(person=row.person or file.person)
         return list(files.values())
+
+    def _sorted(self, sources: Sequence[ImageSource]) -> list[ImageSource]:
+        """Give files the classes of their folders, as the local job does."""
+        photos = [source for source in sources if has_image_suffix(source.name)] or sources
+        parts = parts_of_files([photo.name for photo in photos], self._names)
+        paths = [parts[photo.name].rest for photo in photos]
+        folder, *others = {path.rpartition("/")[0] for path in paths} or {""}
+        if not others and part_name(folder).part == WHOLE:
+            # A folder around all photos is usually no class, but a site may well have only one.
+            return list(sources)
+        listing = listing_of(paths, self._names, [photo.user for photo in photos])
+        by_path = classes_of_folders(listing, is_one_enough=True).labels
+        labels = {photo.name: by_path.get(path) for photo, path in zip(photos, paths, strict=True)}
+        return [replace(source, label=labels.get(source.name, source.label)) for source in sources]
 
     def _rows_beside(self, table: Path, files: dict[str, PhotoFile]) -> list[PhotoFile]:
         """Return the rows of a table in the folder that name its files. A mistake in the table is only noted."""
@@ -235,4 +249,4 @@ def _telling_folder(path: str) -> str:
     folders = path.removeprefix("../").split("/")[path.startswith("../") : -1]
     if any(map(is_unlabelled, folders)):
         return ""
-    return next((name for name in reversed(folders) if not is_plain(name)), "")
+    return next((name for name in reversed(folders) if not is_plain(name) and part_name(name).part == WHOLE), "")

@@ -9,7 +9,7 @@ import stat
 import threading
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +28,7 @@ from fedbus.bus.formats import LaterFormatError
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.dataset import load_dataset
 from fedbus.data.preparing.options import Preparation
+from fedbus.data.sites.photo_files import PhotoListing
 from fedbus.tools.review.photos import photo_id
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
@@ -182,6 +183,26 @@ def test_folders_give_labels_and_the_log_names_what_does_not(site: Site, caplog:
     assert "skipped 2 files: cut.png (damaged: " in caplog.text
     assert "copies of other photos count once: 2 (copy.png, red/photo-0001.png)" in caplog.text
     assert "copies have other classes get no label from them: 1 (lime/photo-0001.png)" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "labels",
+    [
+        {"red": "red"},
+        {"train": None},
+        {"train/red": "red", "test/red": "red"},
+        {"train": "train", "red": "red"},
+        {"red": None, "red/blue": "blue"},
+        {"fruit/Red/2024": "red", "fruit/other": None},
+    ],
+)
+def test_which_folders_are_classes(labels: dict[str, str | None], tmp_path: Path) -> None:
+    for number, folder in enumerate(labels):
+        write_photos(tmp_path / folder, [number])
+    classes = ("red", "blue", "train")
+    files = PhotoListing(classes, (), (), print).of(tmp_path, None, ExitStack()).files
+    found = {file.source.name.rpartition("/")[0]: None if file.label is None else classes[file.label] for file in files}
+    assert found == labels
 
 
 @pytest.mark.parametrize("is_separate", [False, True])
