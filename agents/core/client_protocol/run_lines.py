@@ -35,6 +35,7 @@ class StartFacts:
     is_fit: bool = False
     has_visitors: bool = False
     has_class_sums: bool = False
+    has_rounds_on_request: bool = False
 
     @classmethod
     def of(cls, config: RunConfig, dataset: RunDataset | None) -> StartFacts:
@@ -47,6 +48,7 @@ class StartFacts:
             is_fit=config.fit is not None,
             has_visitors=config.visitors is not None,
             has_class_sums=config.has_class_sums,
+            has_rounds_on_request=config.rounds_on_request,
         )
 
 
@@ -110,6 +112,8 @@ class RunLine:
     """Whether only the visitors of a website train the run, each on their own examples."""
     has_class_sums: bool = False
     """Whether clients send the sum of each class's feature vectors instead of training. Each example counts once."""
+    has_rounds_on_request: bool = False
+    """Whether an operator requests each round, so that ``rounds`` is only a limit."""
     result: ResultLine | None = None
 
 
@@ -125,8 +129,8 @@ def line_as_json(
     score = run.score
     further = _further(criterion, run.kind, score) if score else None
     result = run.result
-    # A study has no evaluations, and a run of visitors may have none.
-    models = run.models if facts.has_visitors or run.has.study else run.evaluated
+    # A study has no evaluations. Visitors, and sites that label their own photos, may have none.
+    models = run.models if facts.has_visitors or run.has.study or run.has.rounds_on_request else run.evaluated
     if run.finished:
         models = max(models, run.finished.rounds)
     line = RunLine(

@@ -112,11 +112,14 @@ export function contentsOf({
 export const onlyGuesses = (has: RunContents, round: number): boolean => has.untrained_base && round === 0;
 
 /** The part of a run's contents that the gateway's list of runs reveals. */
-export type ListedContents = Pick<RunContents, 'labels' | 'places' | 'interim_models' | 'coefficients' | 'study'>;
+export type ListedContents = Pick<
+  RunContents,
+  'labels' | 'places' | 'interim_models' | 'rounds_on_request' | 'coefficients' | 'study'
+>;
 
 /** Return what a listed run has, without loading its events. */
 export function listedContents(line: RunLine): ListedContents {
-  const has = { ...BEFORE_START, study: line.kind === 'study' };
+  const has = { ...BEFORE_START, study: line.kind === 'study', rounds_on_request: line.has_rounds_on_request };
   if (line.is_at_sites) Object.assign(has, AT_SITES);
   if (line.has_visitors) Object.assign(has, WITH_VISITORS);
   if (line.is_fit) Object.assign(has, OF_FITS);

@@ -28,8 +28,9 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
   const inRound = roundLeft(newest, now, clients);
   // The whole run cannot be estimated before a round has finished, or if it is a solver without interim models, which
-  // stops when it converges. The exception is the last planned round, with which the run ends too.
-  if (finished.length === 0 || !view.has.interim_models) {
+  // stops when it converges, or if rounds come on request. The exception is the last planned round, with which the run
+  // ends too.
+  if (finished.length === 0 || !view.has.interim_models || view.has.rounds_on_request) {
     return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
   }
   // The run still needs the rest of the newest round, and the `usual` duration for each round after it.

@@ -237,6 +237,30 @@ describe('the page “Train at sites”', () => {
     expect(textOf(one('#start-commands'))).toMatch(/oslo -o schema.json .* --model timm\//);
   });
 
+  test('starts a run at the chosen sites with unlabelled photos, and returns to the form after a failure', async () => {
+    server = new ScriptedServer({
+      'site-runs/check': { problems: {}, command: '' },
+      'site-runs': { run: 'parts' },
+      'site-runs/parts': { phase: 'failed', detail: 'the hub does not answer' },
+    });
+    model = server.dashboard();
+    page([site('bern', 'away'), site('lyon', 'connected'), site('oslo', 'revoked'), site('rome', 'connected')]);
+    await click(all('[type=radio]')[3]!);
+    expect(textOf(one('#invite-command'))).toMatch(/ --photos$/);
+    await enter(field('classes'), 'scratch\ndent');
+    await click(all('[type=checkbox]')[2]!);
+    await submit(one('#photo-sites-form'));
+    expect(server.got('site-runs')).toEqual([{ name: '', classes: 'scratch\ndent', sites: ['bern', 'lyon'] }]);
+    await wait(700);
+    await wait();
+    expect([texts('.problem'), field('classes').value]).toEqual([['The hub does not answer.'], 'scratch\ndent']);
+    server.answers['site-runs/parts'] = { phase: 'started', detail: '' };
+    await submit(one('#photo-sites-form'));
+    await wait(700);
+    await wait();
+    expect(location.hash).toBe('#/runs/parts');
+  });
+
   test.each([
     ['connected', true],
     ['away', true],

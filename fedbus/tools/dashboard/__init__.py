@@ -6,9 +6,10 @@ response's ``said`` is a sentence for the dashboard to show.
 
 - Runs: ``run_control``, ``run_deletion``, ``settings_form``, ``status`` and ``invitations``.
 - Uploads: ``data_control``, ``data_folder`` and ``photo_choices``.
-- Jobs: ``data_jobs`` runs the programs ``data_worker``, ``label_upload`` and ``visitor_worker``, which report through
+- Jobs: ``data_jobs`` runs the programs ``data_worker``, ``label_upload`` and ``start_worker``, which report through
   ``worker_process`` and ``upload_listener``.
-- Visitors: ``visitor_runs``, ``visitor_form``, ``embedding`` and ``undo``.
+- Runs that need a build: ``built_runs`` serves ``visitor_form`` and ``site_form``, which share ``typed_classes``.
+- Visitors: ``embedding`` and ``undo``.
 - Researchers: ``research`` and ``study_upload``.
 - Results: ``downloads``, ``write_download``, ``run_photos`` and ``privacy_audits``.
 """

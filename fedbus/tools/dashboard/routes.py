@@ -13,6 +13,7 @@ from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import aborted_with_token
 from fedbus.agents.runtime.request_body import Handler, reporting_errors
+from fedbus.tools.dashboard.built_runs import BuiltRuns
 from fedbus.tools.dashboard.data_control import DataControl
 from fedbus.tools.dashboard.data_folder import DataUnknownError
 from fedbus.tools.dashboard.downloads import Downloads, FileName
@@ -25,9 +26,10 @@ from fedbus.tools.dashboard.run_deletion import RunDeletion
 from fedbus.tools.dashboard.run_labels import RunLabels
 from fedbus.tools.dashboard.run_photos import RunPhotos
 from fedbus.tools.dashboard.run_truth import serve_truth
+from fedbus.tools.dashboard.site_form import SiteForm
 from fedbus.tools.dashboard.status import StatusPaths
 from fedbus.tools.dashboard.undo import Undo
-from fedbus.tools.dashboard.visitor_runs import VisitorRuns
+from fedbus.tools.dashboard.visitor_form import VisitorForm
 from fedbus.tools.run_control.run_lookup import RunUnknownError
 from fedbus.tools.status.diagnosis import diagnosing
 
@@ -60,7 +62,8 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
         runs = RunControl(driver, data.folder, diagnosis.liveness, on_started=data.keep_for)
         research = Research(driver, runs)
         undo = Undo(runs)
-        visitor_runs = VisitorRuns(driver, runs, data.jobs)
+        visitor_runs = BuiltRuns(driver, runs, data.jobs, VisitorForm)
+        site_runs = BuiltRuns(driver, runs, data.jobs, SiteForm)
         embedding = Embedding(driver, runs)
         labels = RunLabels(driver.bus)
         status = StatusPaths(driver, diagnosis).status
@@ -75,6 +78,9 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/runs/{run}/rounds", runs.start_round),
             route("POST", "/runs/{run}/cancel", runs.cancel),
             route("POST", "/runs/{run}/delete", RunDeletion(runs, data).delete),
+            route("POST", "/site-runs/check", site_runs.check),
+            route("POST", "/site-runs", site_runs.start),
+            route("GET", "/site-runs/{run}", site_runs.state),
             # These serve runs with visitors.
             route("POST", "/runs/{run}/back", undo.go_back),
             route("POST", "/runs/{run}/removals", undo.take_out),

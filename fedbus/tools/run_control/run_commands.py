@@ -124,7 +124,7 @@ async def round_to_request(bus: EventBus, run: str) -> int:
 
     While that round is open, it stays the same. So a repeated request starts no further one.
     """
-    if not (await find_run(bus, run)).config.teaches_sites:
+    if not (await find_run(bus, run)).config.rounds_on_request:
         return 1
     ends = [await newest_data(bus, ModelPublished, run=run), await newest_data(bus, RoundFailed, run=run)]
     return 1 + max((end.round for end in ends if end), default=0)
@@ -234,7 +234,7 @@ async def check_round(bus: EventBus, run: str, number: int) -> None:
     if (reason := state.rejection_reason(number)) is not None:
         another = f"start another run from its model: fedbus run start --from {run}"
         following = "later rounds start automatically"
-        if state.started.config.teaches_sites:
+        if state.started.config.rounds_on_request:
             following = f"fedbus round start {run} starts the next one"
         hint = another if state.finished else following
         raise RoundRefusedError(reason, hint=hint)

@@ -84,6 +84,16 @@ def awaited_approvals(states: Sequence[SiteState]) -> Iterator[str]:
         yield f"runs await approval at {sites}; the commands there: fedbus site studies, and fedbus site approve NAME"
 
 
+def without_summaries(states: Sequence[SiteState]) -> Iterator[str]:
+    """Yield what it means that connected sites offer no summary, if there are any."""
+    connected = [state for state in states if state.state == "connected"]
+    if sites := [state.site for state in connected if not (state.summary or state.withheld)]:
+        names = listed(sites, _SHOWN_SITES)
+        chosen = "all" if len(sites) == sum(state.state != "revoked" for state in states) else ",".join(sites)
+        yield f"no summary comes from {names}, as is usual with unlabelled photos, or with own code that reads the data"
+        yield f"unlabelled photos need no schema: fedbus run start --sites {chosen} --classes NAME,NAME --start-round"
+
+
 def _away_sites(states: Mapping[str, SiteState]) -> set[str]:
     return {site for site, state in states.items() if state.state == "away"}
 

@@ -54,7 +54,7 @@ def merged_schema(
         few_persons = [f"the rows of {listed(with_few)} are those of too few persons for a summary with values or sums"]
     if not valid:
         message = "; ".join(["no site has sent a usable summary of its data", *unusable[:3]])
-        hint = "each site sends one after fedbus site join, and its own fedbus site approve @summary"
+        hint = "a site with labels sends one after fedbus site join, and its own fedbus site approve @summary"
         raise errors.PreparationError(message, hint=hint)
     # These are no conflicts, because no other spelling of the data would settle them.
     for sentence in [*few_persons, *unusable]:

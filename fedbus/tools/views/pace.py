@@ -39,9 +39,9 @@ def time_left(view: RunView, now: datetime) -> TimeLeft:
     finished = [round_ for round_ in newest_first if round_.seconds is not None]
     working_clients = sum(client.progress is not None for client in view.clients.values())
     in_round = _round_left(newest, now, working_clients)
-    # The later rounds cannot be estimated before one has finished, or for a fit, which ends when it converges. The
-    # run's time is then known only in its last round.
-    if not finished or not view.has.interim_models:
+    # The later rounds cannot be estimated before one has finished, for a fit, which ends when it converges, or if they
+    # come on request. The run's time is then known only in its last round.
+    if not finished or not view.has.interim_models or view.has.rounds_on_request:
         return TimeLeft(in_round, in_round if newest.number == view.rounds_planned else None)
     overhead_s = server_s(finished)
     usual_s = collecting_s(finished[0]) + overhead_s

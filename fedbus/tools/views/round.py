@@ -21,6 +21,7 @@ from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import Rejection, attempt_of, is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
+    EvaluationFailed,
     MasksSummed,
     ModelEvaluated,
     ModelPublished,
@@ -130,6 +131,7 @@ class RoundView:
     published_at: datetime | None = None
     evaluated_at: datetime | None = None
     evaluation: ModelEvaluated | None = None
+    has_evaluation_failed: bool = False
     tasks: dict[str, TaskView] = field(default_factory=dict)
     counts: Counter[TaskState] = field(default_factory=Counter)
     submitted: int = 0
@@ -264,6 +266,8 @@ class RoundView:
                 if self.evaluation is None:
                     self.evaluation = data
                     self.evaluated_at = time
+            case EvaluationFailed():
+                self.has_evaluation_failed = True
             case _:
                 pass
 

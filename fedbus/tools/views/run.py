@@ -298,7 +298,7 @@ class RunView(RunPhase):
         if not self.is_between_rounds:
             return False
         round_ = self.rounds[self.ended_round]
-        return round_.phase != "published" or round_.rules.evaluation_failed is not None
+        return round_.phase != "published" or round_.has_evaluation_failed
 
     @property
     def why_no_new_model(self) -> str:

@@ -40,8 +40,9 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const isSettled = details.value !== null || !details.isLoading;
   const { places: hasVisitors, shared_model: servesWebPages, labels: hasDataOnServer } = view.has;
   const hasSites = view.real_users.size > 0;
-  // A model that web pages already use can be downloaded before the run ends.
-  const hasDownloads = (view.finished_at !== null || servesWebPages) && roundsDone(view) > 0;
+  // A model that web pages or sites already use can be downloaded before the run ends.
+  const isInUse = servesWebPages || view.has.rounds_on_request;
+  const hasDownloads = (view.finished_at !== null || isInUse) && roundsDone(view) > 0;
   // The last round of a completed run is like any other, and has its own page. That of a failed run shows the cause.
   const isCompleted = view.status === 'completed';
   const foldsCards = view.finished_at !== null && isLive && isNarrow();

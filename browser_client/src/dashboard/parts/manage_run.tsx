@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { askFirst } from '../../ask_first';
 import { duration } from '../../runs/durations';
-import { currentRound, type RunView } from '../../runs/run_view';
+import { currentRound, isBetweenRounds, type RunView } from '../../runs/run_view';
 import { useModel } from '../context';
 import { percent } from '../format';
 import type { OpenRun } from '../model';
@@ -55,6 +55,8 @@ function nextRound(view: RunView): { readonly round: number; readonly isRequeste
   const hasAdjustableRounds = view.has.pace && view.has.interim_models;
   const lastToRequest = hasAdjustableRounds ? view.rounds_planned : 1;
   if (round > lastToRequest) return null;
+  // A round on request is meant to follow a review, and not the round before it.
+  if (view.has.rounds_on_request && view.status === 'running') return null;
   // A request is the event `round.started`, even if the round still has to wait for the one before it.
   const requestedAt = view.rounds.get(round)?.started_at ?? null;
   return { round, isRequested: requestedAt !== null };
@@ -109,8 +111,9 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   let options = '';
   if (quorum !== '') options += ` --quorum ${Number(quorum)}`;
   if (deadline !== '') options += ` --deadline ${deadline}`;
+  const startsNow = next === 1 || isBetweenRounds(view);
   // A later round can be requested only once, so an empty form must not use that up.
-  const isPointless = next !== 1 && options === '';
+  const isPointless = !startsNow && options === '';
   return (
     <>
       {response !== null && (
@@ -123,7 +126,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
         <form id="next-round" onSubmit={(event) => void request(event)}>
           <h2>Round {next}</h2>
           <p class="lead">
-            {next === 1
+            {startsNow
               ? 'The round starts immediately.'
               : 'This round starts automatically. You can change these settings before it starts.'}
           </p>
@@ -153,7 +156,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
             </label>
           )}
           <button type="submit" disabled={commands.isBusy || isPointless}>
-            {next === 1 ? 'Start round 1' : `Apply to round ${next}`}
+            {startsNow ? `Start round ${next}` : `Apply to round ${next}`}
           </button>
           <p class="lead">
             <code>

@@ -70,7 +70,7 @@ export function RunRow(props: {
 }
 
 function RoundsCell({ line: { status, models, rounds }, has }: { line: RunLine; has: ListedContents }): JSX.Element {
-  const isOpenEnded = !has.interim_models || rounds === NO_LAST_ROUND;
+  const isOpenEnded = !has.interim_models || has.rounds_on_request || rounds === NO_LAST_ROUND;
   // Early stopping or a spent privacy budget completes a run before its last round. A run with website visitors
   // (`has.places`) goes on after failed rounds, so it can have fewer models than rounds without having stopped early.
   const isEarly = status === 'completed' && models < rounds && !has.places;

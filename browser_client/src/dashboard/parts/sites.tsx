@@ -5,7 +5,7 @@ import type { RunContents } from '../../runs/contents';
 import { isMoreBetter, needsClasses } from '../../runs/criterion';
 import { isUndecided, leftOutOf, owedBy, problemOf, userCurves } from '../../runs/real_users';
 import { chosenModel } from '../../runs/result';
-import type { TaskView } from '../../runs/round_view';
+import { isCounted, type TaskView } from '../../runs/round_view';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
 import type { RealUser } from '../../runs/site_joins';
 import type { UserEvaluated } from '../../schemas/generated/events';
@@ -108,6 +108,8 @@ function Site(props: SiteProps): JSX.Element {
   const hasRefused = joined?.problem === 'declined';
   // An operator's decision is no fault.
   const isDecision = hasRefused || isUndecided(site);
+  const hasFewPhotos = joined?.problem === 'few_photos';
+  const hasAnswered = view.has.rounds_on_request && task !== undefined && isCounted(task);
   let activity = <Chip kind="awaited">{owed} awaited</Chip>;
   if (isTraining) activity = <Chip kind="training">{wordingOf(view.has).siteAtWork}</Chip>;
   else if (hasRefused) activity = <Chip kind="awaited">refused</Chip>;
@@ -120,10 +122,11 @@ function Site(props: SiteProps): JSX.Element {
         <h3>{task ? <Link to={{ view: 'user', run: name, round: round!.round, user }}>{user}</Link> : user}</h3>
         {isCurrent && connection && <Chip kind={connection}>{connection}</Chip>}
         {isExcused ? <Chip kind="excused">excused</Chip> : owed && activity}
+        {hasAnswered && !owed && <Chip kind="completed">answered round {round!.round}</Chip>}
       </div>
       <small>{sizesText(view.has, site, task, evaluation)}</small>
       {(problem || note) && (
-        <p class={problem && !isDecision ? 'problem' : 'lead'}>
+        <p class={problem && !isDecision && !hasFewPhotos ? 'problem' : 'lead'}>
           <ExternalText>{asSentence(problem || note)}</ExternalText>
         </p>
       )}

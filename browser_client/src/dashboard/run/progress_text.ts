@@ -10,7 +10,7 @@ import { wordingOf } from '../wording';
 /** Format the completed rounds: "3 / 10". A run that needed fewer than planned has only their number. */
 export function roundsText(view: RunView): string {
   // Without `interim_models`, the run iterates until it converges, so its planned rounds are only an upper limit.
-  const isOpenEnded = !view.has.interim_models || view.rounds_planned === NO_LAST_ROUND;
+  const isOpenEnded = !view.has.interim_models || view.has.rounds_on_request || view.rounds_planned === NO_LAST_ROUND;
   if (isOpenEnded || roundsNeeded(view) < view.rounds_planned) return String(roundsDone(view));
   return `${roundsDone(view)} / ${view.rounds_planned}`;
 }
@@ -46,8 +46,10 @@ function plannedRoundText(view: RunView, round: RoundView): string {
   const hasModel = round.model !== null;
   // The rounds in `taken_out` collect no updates.
   if (view.visitors?.choice.taken_out.has(round.round) && !hasModel) return 'taking labels out';
+  if (view.has.rounds_on_request && round.isDropped) return `${name} has made no model`;
   const awaitedSites = shortList(awaitedUsers(view, hasModel ? 'scores' : 'update'), NAMES_IN_A_LINE);
   if (awaitedSites !== '') return `${name} waits for ${hasModel ? 'the scores of ' : ''}${awaitedSites}`;
+  if (view.has.rounds_on_request && hasModel) return `the model of ${name} is ready`;
   if (round.ended_at === null) return wordingOf(view.has).collecting(round, view);
   // A run with visitors goes on after a failed round, and need not evaluate its models.
   if (view.has.places && (round.failed || hasModel)) return `${name} has ended`;

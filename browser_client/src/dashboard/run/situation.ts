@@ -5,7 +5,7 @@ import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
 import { absentHelpers } from '../../runs/privacy';
 import { isUndecided, problemOf } from '../../runs/real_users';
-import { currentRound, roundsDone, type RunView } from '../../runs/run_view';
+import { currentRound, endedRound, isBetweenRounds, roundsDone, type RunView } from '../../runs/run_view';
 import { secondsBetween } from '../../runs/timing';
 import type { Obstacle } from '../../schemas/generated/gateway';
 import { asSentence, capital, NAMES_IN_A_LINE, quantity, shortList } from '../format';
@@ -25,7 +25,15 @@ export interface Situation {
   readonly obstacles?: readonly Obstacle[];
   /** What the person who manages the run should do next, if anything. */
   readonly step?:
-    'add-device' | 'start' | 'embed' | 'see-rounds' | 'see-sites' | 'see-helpers' | 'download' | 'try-again';
+    | 'add-device'
+    | 'start'
+    | 'next-round'
+    | 'embed'
+    | 'see-rounds'
+    | 'see-sites'
+    | 'see-helpers'
+    | 'download'
+    | 'try-again';
 }
 
 /** What the gateway knows beyond the run's events. */
@@ -49,15 +57,17 @@ const SILENT_MS = 120_000;
 export function situationOf(view: RunView, presence: Presence, shortfall = ''): Situation {
   if (view.finished_at !== null) return ending(view, shortfall || shortfallOfTraining(view));
   const title = capital(statusText(view, currentRound(view)));
-  // The first round has a button instead of a command.
+  // A round that waits for its request has a button instead of a command.
   const obstacles = presence.obstacles.filter(({ kind }) => kind !== 'start');
+  if (isBetweenRounds(view) && !obstacles.some(isFault)) return betweenRounds(view, title, obstacles);
   if (obstacles.length > 0) return obstructed(obstacles, title);
   // While the server still labels the examples, a missing helper delays nothing.
   if (absentHelpers(view).length > 0 && view.status !== 'labelling') {
     return { tone: 'waiting', title, text: 'Secure aggregation needs all of its helpers.', step: 'see-helpers' };
   }
   if (view.status === 'waiting') {
-    return { tone: 'waiting', title, text: 'The run is ready. Later rounds follow by themselves.', step: 'start' };
+    const later = view.has.rounds_on_request ? '' : ' Later rounds follow by themselves.';
+    return { tone: 'waiting', title, text: `The run is ready.${later}`, step: 'start' };
   }
   if (awaitsFirstDevice(view, presence)) {
     const text = 'Nothing trains until a browser tab or a client takes part.';
@@ -72,6 +82,16 @@ export function situationOf(view: RunView, presence: Presence, shortfall = ''): 
     return { tone: 'waiting', title: 'Pages do not get the newest model', text, step: 'see-rounds' };
   }
   return waitForSites(view, presence, title) ?? { tone: 'working', title, text: outlook(view, presence) };
+}
+
+/** Offer the next round of a run whose rounds come on request. Sites may still owe the scores of the newest model. */
+function betweenRounds(view: RunView, title: string, obstacles: readonly Obstacle[]): Situation {
+  const round = view.rounds.get(endedRound(view))!;
+  if (round.isDropped) return { tone: 'waiting', title, text: asSentence(round.ended), step: 'next-round' };
+  const text =
+    'Each site gets this model. The owners can correct labels on the page that their site’s log names. ' +
+    'Start the next round when they have done so.';
+  return { tone: 'done', title, text, obstacles, step: 'next-round' };
 }
 
 /** Say which sites hold the run up, if any. Every study begins with a wait for approvals, so that is no trouble. */
@@ -144,6 +164,7 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
     if (connection !== 'connected') return `${user} is ${connection}`;
     if (joined === null) return `${user} has not joined`;
     if (joined.problem === 'undecided') return [];
+    if (joined.problem === 'few_photos') return `${user} has too few photos, and only gets the models`;
     if (joined.problem === 'declined') return `${user} has refused the study`;
     if (joined.problem === 'inexact' && view.has.study) return `${user} waits for its operator`;
     if (joined.problem === 'inexact') return `${user} has small cells or doubtful values`;
@@ -162,6 +183,8 @@ function outlook(view: RunView, { now, sites }: Presence): string {
   if (now - Date.parse(view.last_at!) > SILENT_MS) {
     return `The last event was ${ago(view.last_at!)}. To see what the run waits for: fedbus watch ${view.run}`;
   }
+  if (view.has.rounds_on_request)
+    return 'Each site reads its photos once, which can take minutes. Later rounds are quick.';
   // The number of a fit's rounds is not known in advance.
   if (view.has.study) return 'The report appears here when all analyses have ended, usually within twelve rounds.';
   if (view.has.coefficients) return 'The report appears here when the model has converged, usually within ten rounds.';

@@ -2,6 +2,7 @@
 import type { ComponentChildren, JSX } from 'preact';
 import { comparisonOf, shortfallOf } from '../../runs/comparison';
 import { hasForm } from '../../runs/contents';
+import { endedRound, roundsDone } from '../../runs/run_view';
 import { useModel, useRunName } from '../context';
 import { asSentence, capital, quantity, runTime } from '../format';
 import type { OpenRun } from '../model';
@@ -116,7 +117,16 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
         )
       );
     case 'start':
-      return <StartButton run={run} />;
+      return <StartButton run={run} round={1} label="Start now" />;
+    case 'next-round': {
+      const round = endedRound(view) + 1;
+      return (
+        <>
+          <StartButton key={round} run={run} round={round} label={`Start round ${round}`} />
+          {roundsDone(view) > 0 && <ModelDownload run={run} />}
+        </>
+      );
+    }
     case 'embed':
       return dashboard.may('administration') && <Jump to="embed">Get the code</Jump>;
     case 'see-rounds':
@@ -139,13 +149,14 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
   }
 }
 
-function StartButton({ run }: { run: OpenRun }): JSX.Element {
+/** The request names its round, so that a second click starts no further one. */
+function StartButton({ run, round, label }: { run: OpenRun; round: number; label: string }): JSX.Element {
   const { isAllowed, isBusy, response, send } = useCommands(run);
   if (!isAllowed) return <code>fedbus round start {run.playback.run}</code>;
   return (
     <>
-      <button type="button" disabled={isBusy} onClick={() => void send('rounds', { round: 1 })}>
-        Start now
+      <button type="button" disabled={isBusy} onClick={() => void send('rounds', { round })}>
+        {label}
       </button>
       {response?.isError && <Problem>{response.text}</Problem>}
     </>

@@ -1,5 +1,5 @@
 /**
- * The page "Train at sites", which leads a coordinator through the commands that start a run at sites. Each step is
+ * The page "Train at sites", which leads a coordinator through the steps that start a run at sites. Each step is
  * ticked off when the gateway reports its result.
  */
 import type { JSX } from 'preact';
@@ -14,27 +14,31 @@ import { Chip, Link } from '../parts/elements';
 import { Heading } from '../parts/heading';
 import { useDraft } from './drafts';
 import { Field, Options } from './fields';
-import { approveCommand, inviteCommand, startCommands } from './site_commands';
+import { PhotoSitesForm } from './photo_sites_form';
+import { approveCommand, inviteCommand, startCommands, WITH_CLASSES } from './site_commands';
 import { stateAt, Step } from './steps';
 
-const Form = record({ names: text(), data: literal('table', 'texts', 'photos'), column: text() });
+const Form = record({ names: text(), data: literal('table', 'texts', 'photos', 'unlabelled'), column: text() });
 const EXAMPLE_SITES = 'lyon oslo bern';
 const SITE_NAME = /^[A-Za-z0-9][\w-]{0,39}$/;
 const THIS_MACHINE = /^(localhost|127(\.\d+){3}|\[::1\])$/;
 const DATA = {
   table: { title: 'Tables', about: 'With the same columns' },
   texts: { title: 'English texts', about: 'Each with its class' },
-  photos: { title: 'Photos', about: 'A folder for each class' },
+  photos: { title: 'Labelled photos', about: 'A folder for each class' },
+  unlabelled: { title: 'Unlabelled photos', about: 'You name the classes' },
 };
 
 /** Show the four steps. `gateway` is the URL at which the sites will connect. */
 export function AtSites({ gateway }: { gateway: string }): JSX.Element {
-  const { sites } = useModel();
+  const { sites, api, me } = useModel();
   const [form, setForm] = useDraft('site-form', Form, { names: '', data: 'table', column: '' });
   const invited = sites.filter(({ state }) => state !== 'revoked');
   const connected = sites.filter(({ state }) => state === 'connected').map(({ site }) => site);
   const chosen = invited.filter(({ site }) => connected.length === 0 || connected.includes(site));
   const hasBudget = chosen.some(({ budget }) => budget !== null);
+  const isUnlabelled = form.data === 'unlabelled';
+  const hasPhotos = isUnlabelled || form.data === 'photos';
   const started = useStartedRuns();
   let currentStep = 4;
   if (invited.length === 0) currentStep = 1;
@@ -45,23 +49,32 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
       <Heading title="Train at sites" />
       <ol class="card stepper">
         <Step title="Invite the sites" state={stateAt(1, currentStep)}>
-          <Invite gateway={gateway} names={form.names} onChange={(names) => setForm({ ...form, names })} />
-        </Step>
-        <Step title="Each site joins" state={stateAt(2, currentStep)}>
-          <p class="lead">
-            Send each site the <code>fedbus site join</code> command that the invitation prints. It runs that beside its
-            data, and leaves it running. It sends the summary of its data after its own{' '}
-            <code>fedbus site approve @summary</code>
-          </p>
-          <Joined sites={invited} />
-        </Step>
-        <Step title="Start the run" state={stateAt(3, currentStep)}>
           <Options
             label="The sites have"
             options={DATA}
             chosen={form.data}
             onChoose={(data) => setForm({ ...form, data })}
           />
+          <Invite
+            gateway={gateway}
+            names={form.names}
+            hasPhotos={hasPhotos}
+            onChange={(names) => setForm({ ...form, names })}
+          />
+        </Step>
+        <Step title="Each site joins" state={stateAt(2, currentStep)}>
+          <p class="lead">
+            Send each site the <code>fedbus site join</code> command that the invitation prints. It runs that beside its
+            data, and leaves it running.{' '}
+            {!isUnlabelled && (
+              <>
+                It sends the summary of its data after its own <code>fedbus site approve @summary</code>
+              </>
+            )}
+          </p>
+          <Joined sites={invited} needsSummaries={!isUnlabelled} />
+        </Step>
+        <Step title="Start the run" state={stateAt(3, currentStep)}>
           {form.data === 'table' && (
             <Field
               name="column"
@@ -72,20 +85,15 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
               onChange={(column) => setForm({ ...form, column })}
             />
           )}
-          <CopyBlock
-            id="start-commands"
-            label="commands"
-            text={startCommands(connected, form.data, form.column.trim(), hasBudget)}
-          />
-          {hasBudget && (
-            <p class="lead">
-              A site has a privacy budget. This prints the command that starts the run, and how much of it that spends.
-            </p>
+          {form.data !== 'unlabelled' && (
+            <Commands text={startCommands(connected, form.data, form.column.trim(), hasBudget)} hasBudget={hasBudget} />
           )}
-          <small>
-            <code>fedbus run start --help</code> lists all other settings, such as secure aggregation and differential
-            privacy.
-          </small>
+          {isUnlabelled &&
+            (api && me?.steers !== false ? (
+              <PhotoSitesForm api={api} invited={invited} />
+            ) : (
+              <Commands text={WITH_CLASSES} hasBudget={false} />
+            ))}
         </Step>
         <Step title="Follow it" state={stateAt(4, currentStep)}>
           {started.length === 0 && <p class="lead">The run appears here as soon as it has started.</p>}
@@ -101,6 +109,21 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
   );
 }
 
+const Commands = ({ text, hasBudget }: { text: string; hasBudget: boolean }): JSX.Element => (
+  <>
+    <CopyBlock id="start-commands" label="commands" text={text} />
+    {hasBudget && (
+      <p class="lead">
+        A site has a privacy budget. This prints the command that starts the run, and how much of it that spends.
+      </p>
+    )}
+    <small>
+      <code>fedbus run start --help</code> lists all other settings, such as secure aggregation and differential
+      privacy.
+    </small>
+  </>
+);
+
 /**
  * Return the runs at sites, except those that were already over when this view opened. Listing only open runs would
  * miss a run that is solved from the sites' sums, because that can end within seconds.
@@ -115,8 +138,13 @@ function useStartedRuns(): readonly string[] {
 }
 
 /** Ask for the names of the sites, and show the command that invites them. */
-function Invite(props: { gateway: string; names: string; onChange: (names: string) => void }): JSX.Element {
-  const { gateway, names, onChange } = props;
+function Invite(props: {
+  gateway: string;
+  names: string;
+  hasPhotos: boolean;
+  onChange: (names: string) => void;
+}): JSX.Element {
+  const { gateway, names, hasPhotos, onChange } = props;
   const sites = names.match(/[^\s,]+/g) ?? EXAMPLE_SITES.split(' ');
   const wrong = sites.find((site) => !SITE_NAME.test(site));
   const { host, hostname } = new URL(gateway);
@@ -131,7 +159,9 @@ function Invite(props: { gateway: string; names: string; onChange: (names: strin
         problem={wrong && `“${wrong}” is no name: use up to 40 of a to z, digits, - and _`}
         onChange={onChange}
       />
-      {wrong === undefined && <CopyBlock id="invite-command" label="command" text={inviteCommand(gateway, sites)} />}
+      {wrong === undefined && (
+        <CopyBlock id="invite-command" label="command" text={inviteCommand(gateway, sites, hasPhotos)} />
+      )}
       {THIS_MACHINE.test(hostname) && (
         <p class="caution">
           Only this machine can reach {host}. For other machines, put in the server's public https address.
@@ -142,12 +172,12 @@ function Invite(props: { gateway: string; names: string; onChange: (names: strin
 }
 
 /** List the invited sites. `withheld` is the reason why a site does not send the summary of its data. */
-const Joined = ({ sites }: { sites: readonly SiteState[] }): JSX.Element => (
+const Joined = ({ sites, needsSummaries }: { sites: readonly SiteState[]; needsSummaries: boolean }): JSX.Element => (
   <ul class="plain joined" id="joined" aria-live="polite">
     {sites.map(({ site, state, withheld }) => (
       <li key={site}>
         <b>{site}</b>
-        {withheld && <small>Its summary {WITHHELD[withheld]}.</small>}
+        {withheld && needsSummaries && <small>Its summary {WITHHELD[withheld]}.</small>}
         {state === 'connected' ? <Chip kind={state}>connected</Chip> : <Chip kind="absent">not connected</Chip>}
       </li>
     ))}

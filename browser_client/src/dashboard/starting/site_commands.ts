@@ -14,11 +14,15 @@ type SiteData = keyof typeof MODELS;
 /** Return a text as one word of a POSIX shell. */
 const quoted = (text: string): string => (/^[\w.,:/-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
 
-export function inviteCommand(gateway: string, sites: readonly string[]): string {
-  return `FEDBUS_GATEWAY_URL=${quoted(gateway.replace(/\/$/, ''))} fedbus site invite ${sites.map(quoted).join(' ')}`;
+export function inviteCommand(gateway: string, sites: readonly string[], hasPhotos: boolean): string {
+  const words = [...sites.map(quoted), ...(hasPhotos ? ['--photos'] : [])];
+  return `FEDBUS_GATEWAY_URL=${quoted(gateway.replace(/\/$/, ''))} fedbus site invite ${words.join(' ')}`;
 }
 
 export const approveCommand = (run: string): string => `fedbus site approve ${run}`;
+
+/** The command for sites with unlabelled photos, which a gateway that cannot manage runs shows in place of a form. */
+export const WITH_CLASSES = 'fedbus run start --sites all --classes NAME,NAME --start-round';
 
 /**
  * Return two commands. The first writes the schema, and the second starts the run with it. If `sites` is empty, all

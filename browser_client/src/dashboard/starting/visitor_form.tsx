@@ -3,19 +3,17 @@
  * and on whose page. visitor_progress.tsx takes over once it is sent.
  */
 import type { JSX } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
 import type { GatewayApi } from '../../gateway/api';
-import { type Checked, literal, named, record, text } from '../../schemas/checks';
+import { type Checked, literal, record, text } from '../../schemas/checks';
 import { useModel } from '../context';
-import { CopyBlock } from '../embed/copy_block';
 import { PageFields, problemsOfPage, useEmbeddingPage } from '../embed/embedding_page';
-import { useLoaded } from '../loading';
 import { Card, Problem } from '../parts/elements';
 import { Heading } from '../parts/heading';
 import { newRun } from '../route';
+import { accepted, check, CheckedCommand } from './checked_command';
 import { forgetDraft, useDraft } from './drafts';
 import { Field, Fold, NameField, Options } from './fields';
-import { CHECK_AFTER_MS, hasAny, useSubmission } from './submission';
+import { hasAny, useSubmission } from './submission';
 
 /**
  * The fields as the person has typed them. `classes` has a name on each line, and `visitors` is the number per round.
@@ -28,8 +26,6 @@ const Form = record({
 });
 type Form = Checked<typeof Form>;
 const EMPTY_FORM: Form = { name: '', examples: 'texts', classes: '', visitors: '5' };
-const checkResult = record({ problems: named(text()), command: text() });
-const accepted = record({ run: text() });
 
 const TEXT_CLASSES_HELP = 'One on each line. The model starts from these names, and from a description after a colon.';
 /** For each type of examples, the texts of its radio button, and the placeholder and help of the field "Classes". */
@@ -54,6 +50,7 @@ const EXAMPLES = {
   },
 };
 
+export const PATH = 'visitor-runs';
 const FORM_DRAFT = 'visitor-form';
 const REQUESTED_DRAFT = 'requested-run';
 
@@ -68,10 +65,13 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
   const [page, setPage] = useEmbeddingPage();
   const [, setRequested] = useRequestedRun();
   const submission = useSubmission(async () => {
-    const [ofRun, ofPage] = await Promise.all([check(api, form), problemsOfPage(api, { ...page, is_trial: true })]);
+    const [ofRun, ofPage] = await Promise.all([
+      check(api, PATH, form),
+      problemsOfPage(api, { ...page, is_trial: true }),
+    ]);
     const problems = { ...ofRun.problems, ...ofPage };
     if (hasAny(problems)) return problems;
-    const { run } = await api.post('visitor-runs', form, accepted);
+    const { run } = await api.post(PATH, form, accepted);
     setRequested(run);
     dashboard.go({ ...newRun('visitors'), requested: run });
     return {};
@@ -119,31 +119,12 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
             help="The model learns after each round. To try it alone, enter 1."
           />
         </div>
-        <Command api={api} form={form} />
+        <p class="lead">
+          In a terminal, <code>fedbus run start</code> has all other settings, such as <code>--trusted</code> for
+          examples to start from, <code>--held-out</code> to measure the model, and <code>--masked</code>.
+        </p>
+        <CheckedCommand api={api} path={PATH} form={form} />
       </Fold>
     </form>
-  );
-}
-
-/** Let the gateway validate the form without starting a run. It also returns the equivalent terminal command. */
-const check = (api: GatewayApi, form: Form) => api.post('visitor-runs/check', form, checkResult);
-
-/** The command that starts the same run. The gateway writes it whenever the typing pauses. */
-function Command({ api, form }: { api: GatewayApi; form: Form }): JSX.Element {
-  const [settled, setSettled] = useState(form);
-  useEffect(() => {
-    const timer = setTimeout(() => setSettled(form), CHECK_AFTER_MS);
-    return () => clearTimeout(timer);
-  }, [form]);
-  const keepsPrevious = true;
-  const { value } = useLoaded(JSON.stringify(settled), () => check(api, settled), keepsPrevious);
-  return (
-    <>
-      <p class="lead">
-        In a terminal, <code>fedbus run start</code> has all other settings, such as <code>--trusted</code> for examples
-        to start from, <code>--held-out</code> to measure the model, and <code>--masked</code>.
-      </p>
-      {value?.command && <CopyBlock id="command" label="command" text={value.command} />}
-    </>
   );
 }

@@ -3,26 +3,21 @@
  * website's owner pastes into a page.
  */
 import type { JSX } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect } from 'preact/hooks';
 import type { GatewayApi } from '../../gateway/api';
-import { type Checked, literal, record, text } from '../../schemas/checks';
-import { messageOf } from '../../training/engine';
 import { EmbedCode } from '../embed/embed_code';
 import { asSentence, capital } from '../format';
-import { isLost } from '../loading';
 import { Banner, Card, Link } from '../parts/elements';
 import { Heading } from '../parts/heading';
 import { newRun } from '../route';
+import { useProgress, Working } from './build_progress';
 import { stateAt, Step } from './steps';
-import { forgetForm, useRequestedRun } from './visitor_form';
+import { forgetForm, PATH, useRequestedRun } from './visitor_form';
 
-const Progress = record({ phase: literal('building', 'starting', 'started', 'failed'), detail: text() });
-type Progress = Checked<typeof Progress>;
 const STEP_OF_PHASE = { building: 1, starting: 2, started: 3 };
-const POLL_MS = 700;
 
 export function VisitorProgress({ api, run }: { api: GatewayApi; run: string }): JSX.Element {
-  const { phase, detail } = useProgress(api, run);
+  const { phase, detail } = useProgress(api, PATH, run);
   // With `isRequested`, `EmbedCode` creates a token for the website without asking. That must happen only in the tab
   // that submitted the form, and only once. So `forgetForm` clears the stored request as soon as the run has started.
   const [requested] = useRequestedRun();
@@ -94,29 +89,3 @@ const BeforeGoingPublic = (): JSX.Element => (
     </p>
   </Card>
 );
-
-const Working = ({ text }: { text: string }): JSX.Element => (
-  <p role="status">
-    {text} …<progress aria-label={text} />
-  </p>
-);
-
-/** Poll the gateway until the run has started or failed. */
-function useProgress(api: GatewayApi, run: string): Progress {
-  const [progress, setProgress] = useState<Progress>({ phase: 'building', detail: '' });
-  useEffect(() => {
-    if (progress.phase === 'started' || progress.phase === 'failed') return undefined;
-    // The effect runs again whenever `progress` is a new object. After a lost connection, a copy therefore keeps the
-    // polling alive. The dashboard shows its own banner for that error.
-    const afterError = (error: unknown): Progress =>
-      isLost(error) ? { ...progress } : { phase: 'failed', detail: messageOf(error) };
-    const ask = () =>
-      api
-        .get(`visitor-runs/${encodeURIComponent(run)}`, Progress)
-        .catch(afterError)
-        .then(setProgress);
-    const timer = setTimeout(ask, POLL_MS);
-    return () => clearTimeout(timer);
-  }, [progress]);
-  return progress;
-}

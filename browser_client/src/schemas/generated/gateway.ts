@@ -38,6 +38,7 @@ export const RunLine = record({
   is_fit: withDefault(flag, false),
   has_visitors: withDefault(flag, false),
   has_class_sums: withDefault(flag, false),
+  has_rounds_on_request: withDefault(flag, false),
   result: optional(ResultLine),
 });
 export type RunLine = Checked<typeof RunLine>;

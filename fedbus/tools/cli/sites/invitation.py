@@ -24,10 +24,14 @@ _BEFORE_INSTALLING = """\
 # You need Python 3.14. Create an environment in a new folder, and activate it in each terminal:
 #   Linux, macOS:            python3.14 -m venv .venv && . .venv/bin/activate
 #   Windows PowerShell:      py -3.14 -m venv .venv; $env:Path = "$PWD\\.venv\\Scripts;$env:Path"
-#   Windows Command Prompt:  py -3.14 -m venv .venv && .venv\\Scripts\\activate
+#   Windows Command Prompt:  py -3.14 -m venv .venv && .venv\\Scripts\\activate"""
+_ABOUT_EXTRA = {
+    "tables": """\
 # Install fedbus. Keep [tables] for CSV or Excel, or write [spss-stata-sas], [parquet], [photos] or [texts].
-# Leave it out if only your own code can read your data.
-# This program comes from the coordinator, and can read your data."""
+# Leave it out if only your own code can read your data.""",
+    "photos": "# Install fedbus with all that it needs for photos.",
+}
+_ABOUT_TRUST = "# This program comes from the coordinator, and can read your data."
 _CHECK_OF_RELEASE = "# To check that it is unchanged, compare its sha256 with SHA256SUMS from the publisher of fedbus."
 _NO_RELEASE = "# It is not a release of fedbus, so you cannot compare its sha256 with a published one."
 _AFTER_INSTALLING = """\
@@ -35,7 +39,7 @@ _AFTER_INSTALLING = """\
 # For reboots, upgrades and networks without PyPI, read {address}/docs/sites/join.md"""
 
 
-async def install_instructions(url: str) -> str:
+async def install_instructions(url: str, extra: str = "tables") -> str:
     """Return the lines with which a site installs fedbus from the gateway at this public address."""
     wheel = await _offered_wheel()
     if wheel is None:
@@ -47,7 +51,8 @@ async def install_instructions(url: str) -> str:
     # Only builds between releases have a plus in their version.
     check = _NO_RELEASE if "+" in wheel.file else _CHECK_OF_RELEASE
     after = _AFTER_INSTALLING.format(address=_quoted(url))
-    return "\n".join([_BEFORE_INSTALLING, check, install_line(url, wheel), after])
+    before = [_BEFORE_INSTALLING, _ABOUT_EXTRA[extra], _ABOUT_TRUST, check]
+    return "\n".join([*before, install_line(url, wheel, extra), after])
 
 
 def _quoted(url: str) -> str:
@@ -55,11 +60,11 @@ def _quoted(url: str) -> str:
     return quote(url, safe=":/@[]%")
 
 
-def install_line(url: str, wheel: SiteWheelInfo) -> str:
+def install_line(url: str, wheel: SiteWheelInfo, extra: str = "tables") -> str:
     """Return the command for pip. Its double quotes work in the shells of Linux, macOS and Windows."""
     address = _quoted(url)
     # Python compiles the modules that a site uses. Compiling all others would only cost time and space.
-    return f'pip install --no-compile "{SITE_DISTRIBUTION}[tables] @ {address}/{wheel.file}#sha256={wheel.sha256}"'
+    return f'pip install --no-compile "{SITE_DISTRIBUTION}[{extra}] @ {address}/{wheel.file}#sha256={wheel.sha256}"'
 
 
 async def _offered_wheel() -> SiteWheelInfo | None:

@@ -23,7 +23,9 @@ from fedbus.tools.run_control.accountability import revoke_tokens, store_token
 
 @asynchronous
 async def invite(
-    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of the sites.")], expires: Expires = ""
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of the sites.")],
+    expires: Expires = "",
+    photos: Annotated[bool, typer.Option("--photos", help="Print how to install fedbus for photos.")] = False,
 ) -> None:
     """Create a token for each site, and print the commands with which it installs fedbus and joins.
 
@@ -41,7 +43,7 @@ async def invite(
         with_valid_token = {site for site, is_valid in invited.items() if is_valid}
         if len(with_valid_token.union(sites)) > MAX_SITES:
             raise WrongUsageError(f"a coordinator has at most {MAX_SITES} sites", hint="fedbus site revoke NAME")
-        typer.echo(await install_instructions(url))
+        typer.echo(await install_instructions(url, "photos" if photos else "tables"))
         for site in sites:
             token, record = new_token("site", site=site, expires=until)
             # Store the new token before revoking the old ones. If the site had no valid token for a moment, a round
@@ -56,6 +58,9 @@ async def invite(
         soft_wrap=True,
     )
     errors.print("A site sends nothing about its data before its own fedbus site approve.", soft_wrap=True)
+    if photos:
+        start = "fedbus run start --sites all --classes NAME,NAME --start-round"
+        errors.print(f"The photos need no labels and no schema: {start}", soft_wrap=True)
     if until:
         errors.print(f"From {until:%Y-%m-%d %H:%M} UTC on, each site needs a new invitation.", soft_wrap=True)
     if not url.startswith("https:"):

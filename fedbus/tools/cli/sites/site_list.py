@@ -9,7 +9,7 @@ from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached, warn_of_restore
 from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.shared.token_options import for_researchers
-from fedbus.tools.run_control.site_lookup import awaited_approvals, site_states
+from fedbus.tools.run_control.site_lookup import awaited_approvals, site_states, without_summaries
 
 
 @for_researchers
@@ -25,5 +25,5 @@ async def list_sites() -> None:
             state.site, state.state_in_words, state.summary_in_words, state.studies_in_words, state.budget_in_words
         )
     console.print(table if states else "no sites; invite some with: fedbus site invite NAME...")
-    for line in awaited_approvals(states):
+    for line in (*awaited_approvals(states), *without_summaries(states)):
         typer.echo(line)

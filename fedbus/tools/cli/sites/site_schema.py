@@ -22,7 +22,13 @@ from fedbus.data.wording import listed, number_of, one_line, quoted, some_of
 from fedbus.tools.cli.shared.async_commands import asynchronous
 from fedbus.tools.cli.shared.bus_commands import reached
 from fedbus.tools.cli.shared.token_options import for_researchers
-from fedbus.tools.run_control.site_lookup import awaited_approvals, invited_names, sent_summaries, site_states
+from fedbus.tools.run_control.site_lookup import (
+    awaited_approvals,
+    invited_names,
+    sent_summaries,
+    site_states,
+    without_summaries,
+)
 
 _SCHEMAS = Output("schema")
 if TYPE_CHECKING:
@@ -87,7 +93,10 @@ async def schema(
     ] = None,
     out: Annotated[Path, typer.Option("--out", "-o", dir_okay=False, help="File to write.")] = Path("schema.json"),
 ) -> None:
-    """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
+    """Agree on how the sites encode their data, from their counts and sums, and name conflicts.
+
+    Unlabelled photos need no schema. Name their classes in fedbus run start --sites all --classes.
+    """
     # Imported here, because ``--help`` needs no reader of files.
     from fedbus.data.sites.merged_label import REPAIR
     from fedbus.data.sites.schema_files import read_schema
@@ -197,7 +206,7 @@ def _print_withheld(states: list[SiteState]) -> None:
     for state in states:
         if state.withheld and state.withheld != "undecided":
             typer.echo(f"the newest summary of {state.site} {WITHHELD[state.withheld]}")
-    for line in awaited_approvals(states):
+    for line in (*awaited_approvals(states), *without_summaries(states)):
         typer.echo(line)
 
 

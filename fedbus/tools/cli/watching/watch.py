@@ -127,7 +127,7 @@ def _is_success(view: RunView) -> bool:
 
 async def _watch_as_json(bus: EventBus, run: str, since: int) -> bool:
     # Only all of its events tell whether a run is idle.
-    can_be_idle = (await find_run(bus, run)).config.teaches_sites
+    can_be_idle = (await find_run(bus, run)).config.rounds_on_request
     view = RunView(run)
     is_current = False
     async with bus.follow(events_of(run), after=0 if can_be_idle else since) as items:

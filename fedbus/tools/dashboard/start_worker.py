@@ -1,4 +1,4 @@
-"""The process that carries out the dashboard's form "Learn from visitors". ``visitor_runs.py`` queues it as a job.
+"""The process that carries out a form whose run needs a pretrained model. ``built_runs.py`` queues it as a job.
 
 This process builds the model. It also starts the run, because that loads the model and would block the gateway for
 seconds.
@@ -10,15 +10,20 @@ import asyncio
 from collections.abc import Callable
 from contextlib import AbstractContextManager, closing, nullcontext
 
+from pydantic import TypeAdapter
+
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.tools.dashboard.data_jobs import JobRequest, JobStatus
+from fedbus.tools.dashboard.site_form import SiteForm
 from fedbus.tools.dashboard.upload_listener import UploadListener
 from fedbus.tools.dashboard.visitor_form import VisitorForm
 from fedbus.tools.dashboard.worker_process import serve
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import begin_run
 from fedbus.tools.run_control.run_lookup import CONNECT_S
+from fedbus.tools.run_control.run_setup import Starter
+from fedbus.tools.run_control.site_start import adapted_to_sites
 from fedbus.tools.starting.preparer import RunPreparer
 
 
@@ -31,17 +36,19 @@ class _StageListener(UploadListener):
 
 
 def start(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
-    """Start a run and its first round. The option ``form`` has the form's fields, and ``broker`` the login for NATS."""
-    form = VisitorForm.model_validate(request.options["form"])
+    """Start a run and its first round. The options are the ``form``, the login at the ``broker``, and ``by`` whom."""
+    options = request.options
+    form = TypeAdapter[VisitorForm | SiteForm](VisitorForm | SiteForm).validate_python(options["form"])
     with closing(RunPreparer(_StageListener(report))) as preparer:
         run = preparer.prepare(form.request())
         report(JobStatus(is_prepared=True))
-        asyncio.run(_begin(BusSettings(**request.options["broker"]), form.name, run))
+        asyncio.run(_begin(BusSettings(**options["broker"]), form.name, run, Starter(options["by"])))
 
 
-async def _begin(login: BusSettings, name: str, run: PreparedRun) -> None:
+async def _begin(login: BusSettings, name: str, run: PreparedRun, starter: Starter) -> None:
     async with Bus.connect(login, name="dashboard", wait_s=CONNECT_S) as bus:
-        await begin_run(bus, name, run.config, run.sources, first_round=True)
+        run, _ = await adapted_to_sites(bus, run)
+        await begin_run(bus, name, run.config, run.sources, first_round=True, starter=starter)
 
 
 if __name__ == "__main__":

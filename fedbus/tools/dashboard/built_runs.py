@@ -1,4 +1,4 @@
-"""Let administrators start a run with visitors in the dashboard.
+"""Let administrators start a run with visitors, or at sites with unlabelled photos, in the dashboard.
 
 Building the run's model can take minutes. So a job in another process builds it and then starts the run, even if the
 dashboard is closed. The dashboard polls ``state`` meanwhile.
@@ -13,38 +13,44 @@ from starlette.responses import JSONResponse, Response
 
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
+from fedbus.agents.gateway.transport.access import GRANT
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.request_body import InvalidRequestError, read_body
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.tools.dashboard.data_jobs import DataJobs, JobRequest, run_process
 from fedbus.tools.dashboard.run_control import RunControl
+from fedbus.tools.dashboard.site_form import SiteForm
 from fedbus.tools.dashboard.visitor_form import VisitorForm
 from fedbus.tools.run_control.run_commands import check_free, new_run_name
 from fedbus.tools.run_control.run_lookup import RunUnknownError
+from fedbus.tools.run_control.site_lookup import invited_names
 
-START_PROGRAM = "fedbus.tools.dashboard.visitor_worker"
+Form = VisitorForm | SiteForm
+START_PROGRAM = "fedbus.tools.dashboard.start_worker"
 MAX_OPEN_JOBS = 8
 """Unfinished preparations at which the gateway refuses another run."""
 
 
-class VisitorRuns:
-    """The HTTP endpoints. They need the role ``admin``. Uploads share ``jobs``, so one model is built at a time."""
+class BuiltRuns:
+    """The HTTP endpoints of one form, for the role ``admin``. All share ``jobs``, so one model is built at a time."""
 
-    def __init__(self, driver: CoreDriver, runs: RunControl, jobs: DataJobs) -> None:
+    def __init__(self, driver: CoreDriver, runs: RunControl, jobs: DataJobs, form: type[Form]) -> None:
+        self._form = form
         self._driver = driver
         self._runs = runs
         self._jobs = jobs
 
     async def check(self, request: Request) -> Response:
         """Return the problems of a filled-in form, and the equivalent command."""
-        form = await read_body(request, VisitorForm)
+        form = await read_body(request, self._form)
         problems = await self._problems(form)
         return JSONResponse({"problems": problems, "command": "" if problems else form.command()})
 
     async def start(self, request: Request) -> Response:
         """Add the job that builds the model, and starts the run and its first round."""
-        form = await read_body(request, VisitorForm)
+        form = await read_body(request, self._form)
         form.name = form.name or new_run_name()
         # A gateway without the operator's login fails here, before the slow work.
         await self._runs.as_operator(lambda bus: check_free(bus, valid_token(form.name)))
@@ -52,7 +58,8 @@ class VisitorRuns:
             raise InvalidRequestError(f"{field}: {problem}", hint="correct it in the form")
         if len(self._jobs.unfinished()) >= MAX_OPEN_JOBS:
             raise InvalidRequestError(f"the gateway is preparing {MAX_OPEN_JOBS} other runs", hint="try again later")
-        await self._jobs.add(_job_id(form.name), self._job_request(form), partial(run_process, program=START_PROGRAM))
+        job_request = self._job_request(form, request.scope[GRANT].person)
+        await self._jobs.add(_job_id(form.name), job_request, partial(run_process, program=START_PROGRAM))
         return JSONResponse({"run": form.name}, 202)
 
     async def state(self, request: Request) -> Response:
@@ -78,21 +85,27 @@ class VisitorRuns:
             return "building", "waiting for another preparation"
         return "building", job.report.stage
 
-    async def _problems(self, form: VisitorForm) -> dict[str, str]:
+    async def _problems(self, form: Form) -> dict[str, str]:
         """Return the problems of a form by field, including a name that a run or an unfinished job has taken."""
         problems = form.problems()
         if problem := await self._runs.problem_of_name(form.name):
             problems["name"] = problem
         elif self._jobs.find(_job_id(form.name)) in self._jobs.unfinished():
             problems["name"] = "a run with this name is being prepared"
+        if isinstance(form, SiteForm) and form.sites:
+            try:
+                form.sites = list(await invited_names(self._driver.bus, form.sites))
+            except WrongUsageError as error:
+                problems["sites"] = error.message
         return problems
 
-    def _job_request(self, form: VisitorForm) -> JobRequest:
+    def _job_request(self, form: Form, person: str) -> JobRequest:
         """Return the input of the job's process: the form, and the broker's login with which it starts the run."""
         settings = self._runs.operators_login()
         # ``model_dump`` replaces the token and the password by asterisks, so put the real ones back.
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
-        return JobRequest(folder=cache_folder(), name=form.name, options={"form": form.model_dump(), "broker": broker})
+        options = {"form": form.model_dump(), "broker": broker, "by": person}
+        return JobRequest(folder=cache_folder(), name=form.name, options=options)
 
 
 def _job_id(run: str) -> str:
