@@ -73,7 +73,7 @@ class SiteReview:
         read = self._take_in_edits(store, collection.training.classes, note)
         listed_run = store.run().name
         if self._gives_way_to(listed_run):
-            note(f"the review shows the classes of the later run {listed_run}; your labels count in both runs")
+            note(f"the review shows the later run {listed_run}; a label counts in each run that has its class")
         elif len(collection.training) and self._listed != (collection, store.listing()):
             self._list_photos(store, collection, note)
             self._listed = (collection, store.listing())
