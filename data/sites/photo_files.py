@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
@@ -27,6 +28,8 @@ from fedbus.data.true_classes import classes_of_folders, listing_of, spelling_hi
 from fedbus.data.wording import Note, counted, listed, number_of, some_of
 
 _SHOWN_FILES = 3
+_HELD_OUT_FOLDER = re.compile(r"^\.\./[^/]*/")
+"""How the names of the files of ``--held-out`` begin."""
 _NO_CLASS = "\0"
 """A class that no folder can name. Without any known class, the readers would guess the classes."""
 
@@ -114,12 +117,10 @@ class PhotoListing:
             known_classes=self._names,
             note=_ignore,
         )
-        # Tables and the site's own records are no damaged photos. Any other file may be a photo without an ending.
-        sources = [
-            source
-            for source in sources
-            if has_image_suffix(source.name) or not (is_sites_folder or is_table_name(Path(source.name)))
-        ]
+        if is_sites_folder:
+            # The site's own records would be reported as damaged photos.
+            sources = _images(sources)
+        sources = [source for source in sources if not is_table_name(Path(source.name))]
         files = {file.source.name: file for file in self._labelled(SiteSource(self._sorted(sources)))}
         for table in label_tables(folder):
             for row in self._rows_beside(table, files):
@@ -131,7 +132,8 @@ class PhotoListing:
 
     def _sorted(self, sources: Sequence[ImageSource]) -> list[ImageSource]:
         """Give files the classes of their folders, as the local job does."""
-        photos = [source for source in sources if has_image_suffix(source.name)] or sources
+        # Photos may have no ending.
+        photos = _images(sources) or sources
         parts = parts_of_files([photo.name for photo in photos], self._names)
         paths = [parts[photo.name].rest for photo in photos]
         folder, *others = {path.rpartition("/")[0] for path in paths} or {""}
@@ -192,12 +194,13 @@ class PhotoListing:
         present = {parts[file.source.name].part for file in files if has_image_suffix(file.source.name)}
         if present.isdisjoint({TRAIN, WHOLE}):
             return list(files)
-        tested = None if has_separate else TEST if TEST in present else VALIDATION
+        tested = TEST if TEST in present else VALIDATION
+        used = (TRAIN, WHOLE) if has_separate else (TRAIN, WHOLE, tested)
         kept = []
         unused = []
         for file in files:
             part = parts[file.source.name].part
-            if part in (TRAIN, WHOLE, tested):
+            if part in used:
                 kept.append(file._replace(is_held_out=file.is_held_out or part == tested))
             else:
                 unused.append(file.source.name)
@@ -232,6 +235,10 @@ def _ignore(sentence: str) -> None:
     """Drop a note of the readers, which count hidden files, and advise options of ``fedbus data prepare``."""
 
 
+def _images(sources: Sequence[ImageSource]) -> list[ImageSource]:
+    return [source for source in sources if has_image_suffix(source.name)]
+
+
 def _has_tables(folder: Path) -> bool:
     return any(map(is_table_name, folder.iterdir()))
 
@@ -246,7 +253,8 @@ def _problem_of(photo: ImageSource) -> str:
 
 def _telling_folder(path: str) -> str:
     """Return the innermost folder of a file that may be meant as a class, or an empty text."""
-    folders = path.removeprefix("../").split("/")[path.startswith("../") : -1]
+    *folders, _ = _HELD_OUT_FOLDER.sub("", path).split("/")
     if any(map(is_unlabelled, folders)):
         return ""
-    return next((name for name in reversed(folders) if not is_plain(name) and part_name(name).part == WHOLE), "")
+    telling = [name for name in folders if not is_plain(name) and part_name(name).part == WHOLE]
+    return telling[-1] if telling else ""

@@ -24,12 +24,13 @@ from fedbus.data.preparing.parts import Part
 from fedbus.data.preparing.row_files import read_beside
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.table_images import label_tables
-from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use
+from fedbus.data.preparing.table_use import TEXT_COLUMN, TOOL_LABEL, find_use
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.preparing.unit_row import without_unit_row
 from fedbus.data.sites.persons import table_of_users
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.column_arrays import object_column
+from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
 
@@ -68,7 +69,8 @@ def open_source(
                 # There is no schema yet, but `has_schema` keeps the reader from guessing what a table is for.
                 table = read_table(path, typed=True) if _is_lone_csv(path, options) else path
                 read = read_sources(table, None, options, has_schema=True, own_parts=held_out is None, note=note)
-                parts += _with_label_table(path, read, note)
+                # The table would not leave out the folders of `without`.
+                parts += read if without else _with_label_table(path, read, label, note)
         source = _source_of(parts, without, note, SourceOptions(label=label, known_classes=tuple(classes)))
         if (data / MANIFEST_NAME).is_file():
             source = replace(source, findings=read_manifest(data / MANIFEST_NAME).findings)
@@ -109,14 +111,20 @@ def _is_lone_csv(path: Path, options: SourceOptions) -> bool:
     return is_delimited and not array_format(path) and not read_beside(path, options)
 
 
-def _with_label_table(path: Path, parts: list[Part], note: Note) -> list[Part]:
-    """Return the table in a folder of photos in place of these, if their folders give no classes."""
+def _with_label_table(path: Path, parts: list[Part], label: str | None, note: Note) -> list[Part]:
+    """Replace a folder's photos by a table in it, if that has the column `label`, or if the folders give no classes."""
     photos = parts[0]
-    if not isinstance(photos, list) or len(labels_in(photos)) > 1:
+    if not isinstance(photos, list):
         return parts
-    for table in label_tables(path)[:1]:
-        note(f"{table} chooses the photos and their labels")
-        return [read_table(table)]
+    classes = labels_in(photos)
+    if len(classes) > 1 and label is None:
+        return parts
+    for file in label_tables(path):
+        table = read_table(file)
+        # A single folder may be a class or an album, so only a clearly named column replaces it.
+        if not classes or (label or usual_label(table.columns) or TOOL_LABEL) in table.columns:
+            note(f"{file} chooses the photos and their labels")
+            return [table]
     return parts
 
 

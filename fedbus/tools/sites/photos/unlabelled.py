@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
+from contextlib import ExitStack
 
 from fedbus.bus.process.installation import require_extra
-from fedbus.data.errors import PreparationError
+from fedbus.data.errors import PreparationError, TableError
 from fedbus.data.examples import Examples
 from fedbus.data.file_access import files_below
 from fedbus.data.images.recognising import has_image_suffix, has_images
-from fedbus.data.preparing.class_folders import folder_sources
+from fedbus.data.sites.photo_files import PhotoListing
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.wording import number_of
 from fedbus.tools.sites.data_files import data_errors_as_problems
@@ -37,20 +38,20 @@ def check_labelled(source: SiteSource, setup: SiteSetup) -> None:
         # A table in the folder may name only some of its photos.
         total = sum(has_image_suffix(file.path.name) for file in files_below(setup.data)) or total
     if 2 * classes.total() < total:
-        labelled = f"only {classes.total():,}" if classes else "none"
-        message = f"{setup.data} has {number_of(total, 'photos')}, and {labelled} of them with a label"
+        labelled = f"and labels for only {classes.total():,}" if classes else "and no labels"
+        message = f"{setup.data} has {number_of(total, 'photos')}, {labelled}"
         raise SiteProblemError("no_labels", message, hint=ASK_FOR_A_TEACHER)
 
 
 def needs_teacher(setup: SiteSetup, problem: SiteProblemError) -> bool:
     """Return whether this problem with a summary leaves the site free for runs with a teacher, and log that."""
     if problem.problem != "no_labels":
-        # The classes of such a run answer which folders are classes.
-        if not (isinstance(problem.__cause__, PreparationError) and has_images(setup.data)):
+        # Such a run's classes answer which folders are classes, and it can do without a broken table.
+        if not (isinstance(problem.__cause__, PreparationError | TableError) and has_images(setup.data)):
             return False
-        with data_errors_as_problems():
+        with data_errors_as_problems(), ExitStack() as stack:
             # This raises the errors that no run can settle, such as a misspelt --without.
-            folder_sources(setup.data, without=setup.without, known_classes=("",))
+            PhotoListing((), setup.without, setup.mapping, lambda sentence: None).of(setup.data, setup.held_out, stack)
         require_extra("photos")
-    log.info("%s. So the site sends no summary, and takes part in runs that name their --classes", problem.message)
+    log.info("%s. So the site sends no summary, and takes part only in runs with --classes", problem.message)
     return True

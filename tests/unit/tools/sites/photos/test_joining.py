@@ -39,7 +39,7 @@ def test_loose_photos_need_no_summary_and_are_no_class(folder: str) -> None:
 
 def test_a_run_that_needs_labels_says_what_to_ask_for() -> None:
     agree(SiteSetup(write_photos(Path("sorted"), range(75), in_class_folders=True)), label=None)
-    with pytest.raises(SiteProblemError, match="photos has 30 photos, and none of them with a label") as raised:
+    with pytest.raises(SiteProblemError, match="photos has 30 photos, and no labels") as raised:
         read_examples(SiteSetup(write_photos(PHOTOS, range(30))), code_run())
     assert (raised.value.problem, "--classes" in raised.value.hint) == ("no_labels", True)
 
@@ -52,6 +52,14 @@ def test_unclear_folders_do_not_keep_a_site_from_joining_but_a_misspelt_option_d
     assert first_summary(SiteSetup(PHOTOS)) is None
     with pytest.raises(SiteProblemError, match="no folder maks"):
         first_summary(SiteSetup(PHOTOS, without=("maks",)))
+
+
+def test_a_table_without_use_neither_stops_a_site_nor_takes_its_only_class() -> None:
+    write_photos(PHOTOS / "red", range(0, 75, 3))
+    (PHOTOS / "list.csv").write_text("file,size\nphoto-0000.png,1.5\nphoto-0003.png,2.5\n")
+    assert classes_in_summary(SiteSetup(PHOTOS)) == {"red"}
+    write_table(PHOTOS / "list.csv", [("gone.png", "red"), ("lost.png", "blue")])
+    assert first_summary(SiteSetup(PHOTOS)) is None
 
 
 async def test_the_site_watches_loose_photos_and_holds_no_change_back() -> None:
