@@ -52,15 +52,16 @@ def first_summary(setup: SiteSetup) -> bytes | None:
                 if "load" in source.functions:
                     check_options(setup, process)
                     return None
-    from fedbus.tools.sites.photos.unlabelled import needs_teacher
+    from fedbus.tools.sites.photos.unlabelled import is_worth_sending, needs_teacher
     from fedbus.tools.sites.summaries import summary_of
 
     try:
-        return summary_of(setup)
+        summary = summary_of(setup)
     except SiteProblemError as problem:
         if setup.code or not needs_teacher(setup, problem):
             raise
         return None
+    return summary if setup.code or is_worth_sending(summary, setup) else None
 
 
 def adds_noise(setup: SiteSetup, run: SiteRun) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 from collections import Counter
 from contextlib import ExitStack
@@ -54,4 +55,16 @@ def needs_teacher(setup: SiteSetup, problem: SiteProblemError) -> bool:
             PhotoListing((), setup.without, setup.mapping, lambda sentence: None).of(setup.data, setup.held_out, stack)
         require_extra("photos")
     log.info("%s. So the site sends no summary, and takes part only in runs with --classes", problem.message)
+    return True
+
+
+def is_worth_sending(summary: bytes, setup: SiteSetup) -> bool:
+    """Return False for the summary of too few photos to train on, which would only give away their number."""
+    described = json.loads(summary)
+    if described["data"] != "images" or not has_images(setup.data):
+        return True
+    if described["training_examples"] < setup.min_count:
+        log.info("%s has too few photos for a summary (--min-count)", setup.data)
+        return False
+    log.info("only a run with a schema needs the summary of the photos, and one with --classes does not")
     return True

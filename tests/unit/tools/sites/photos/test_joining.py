@@ -37,6 +37,10 @@ def test_loose_photos_need_no_summary_and_are_no_class(folder: str) -> None:
     assert sum(len(part.labels) for part in read_examples(setup, code_run())) == 75
 
 
+def test_a_few_sorted_photos_give_no_summary() -> None:
+    assert first_summary(SiteSetup(write_photos(PHOTOS, range(9), in_class_folders=True))) is None
+
+
 def test_a_run_that_needs_labels_says_what_to_ask_for() -> None:
     agree(SiteSetup(write_photos(Path("sorted"), range(75), in_class_folders=True)), label=None)
     with pytest.raises(SiteProblemError, match="photos has 30 photos, and no labels") as raised:
