@@ -37,10 +37,11 @@ async def test_each_model_is_a_result_and_the_next_comes_on_request(
     last_line = (await laptop.run("watch", "parts", "--json")).splitlines()[-1]
     assert json.loads(last_line)["event"]["data"]["round"] == 2
     assert "waiting" in await laptop.run("run", "list")
-    assert "waits for the next round" in await shell.run("run", "show", "parts")
+    shown = await shell.run("run", "show", "parts", COLUMNS="200")
+    assert "waits for the next round" in shown
+    assert "agreement on 72 training photos at 2 sites" in shown
     assert "round 2" in await laptop.run("model", "export", "parts", "-o", "open")
     await laptop.run("report", "parts")
-    await shell.run("status")
 
     monkeypatch.chdir(shell.folder)
     for name, value in {**read_connection().env("operator"), "XDG_CACHE_HOME": cache}.items():

@@ -93,7 +93,8 @@ async def export(
         fetched_model(source.bus, source.started, choice, artifacts=artifacts, for_eight_bits=eight_bits) as model,
     ):
         if not model.why_untrained:
-            for note in filter(None, (_note_on_round(run, model, choice), describe_unlearned(model))):
+            on_round = _note_on_round(run, model, choice, on_request=source.started.config.rounds_on_request)
+            for note in filter(None, (on_round, describe_unlearned(model))):
                 errors.print(note, soft_wrap=True)
         chosen = tuple(forms or ())
         if not chosen:
@@ -121,7 +122,7 @@ async def export(
         print_notice(_NOT_RECORDED if source.started.config.has_held_out else _NOT_ON_SERVER)
 
 
-def _note_on_round(run: str, model: RunModel, choice: RoundChoice) -> str:
+def _note_on_round(run: str, model: RunModel, choice: RoundChoice, *, on_request: bool) -> str:
     """Return a sentence on the exported round, unless its number was given."""
     if choice == BEST:
         return f"{run}: {describe_best(model)}"
@@ -131,5 +132,7 @@ def _note_on_round(run: str, model: RunModel, choice: RoundChoice) -> str:
         return f"{run}: exporting {name_of(model.round)}, which pages get"
     if model.round == 0:
         return f"{run} has not produced a model yet; exporting its base model"
+    if on_request:
+        return f"{run}: exporting {name_of(model.round)}, its newest model"
     about = model.warning or describe_result(model)
     return f"{run}: {about}" if about else ""

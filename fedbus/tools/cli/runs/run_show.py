@@ -99,6 +99,8 @@ async def _rows(bus: EventBus, summary: ListedRun) -> dict[str, str]:
     rows |= further_settings(summary.started.config, has_training=has.training_steps)
     if has.named_users:
         rows = _for_sites(summary, rows)
+    if has.side_by_side:
+        rows = await _for_teacher(bus, summary, rows)
     if has.places:
         rows = await _for_visitors(bus, summary, rows)
     if not has.interim_models:
@@ -147,8 +149,6 @@ def _why_result(summary: ListedRun, result: RunResult) -> str:
         return "which pages get"
     if summary.finished is None:
         return "the newest so far"
-    if summary.has.rounds_on_request:
-        return "the newest"
     if summary.best is None or result.round == 0:
         return ""
     return "chosen on the validation split" if summary.best.halves else "the best that was trained"
@@ -188,6 +188,19 @@ def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
         rows["training"] = f"the sites' own code, {config.encoding}"
         rows["scores"] = measures_text(summary.result.score) if summary.result else "none"
     return {name: value for name, value in rows.items() if name not in unused}
+
+
+async def _for_teacher(bus: EventBus, summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+    """Adapt the rows to sites that score the newest model beside the teacher and their own models."""
+    # Import them here, because they take long and other runs do not need them.
+    from fedbus.agents.core.views.side_by_side import pooled_text
+    from fedbus.tools.views.run import RunView
+    from fedbus.tools.views.side_by_side import side_by_side_of
+
+    result = side_by_side_of(RunView.of(await events_so_far(bus, summary.started.run)))
+    scores = "\n".join(map(pooled_text, result.pooled)) if result else ""
+    del rows[summary.has.metric.name]
+    return rows | {"scores": scores or "none yet"}
 
 
 def _for_fit(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
