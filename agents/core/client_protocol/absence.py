@@ -26,7 +26,7 @@ from fedbus.agents.core.schemas.events import (
     UserEvaluated,
     UserJoined,
 )
-from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS, Problem
+from fedbus.agents.core.schemas.real_users import EXCUSED, LEAVING, PROBLEMS, Problem
 from fedbus.bus.schemas.payload import Payload
 
 WhyAbsent = Callable[[str, float], Problem | None]
@@ -34,8 +34,6 @@ WhyAbsent = Callable[[str, float], Problem | None]
 _AWAITED_PROBLEMS: tuple[Problem, ...] = ("undecided", "held_back")
 """The site's operator has yet to approve the study, or to release data that have changed. That can happen at any
 moment, so such a site gets as much time as one that is away."""
-_LEAVING_PROBLEMS: tuple[Problem, ...] = ("revoked", "declined", "few_photos")
-"""The site may not take part any more, does not want to, or no longer has the photos behind its earlier sums."""
 
 
 @dataclass
@@ -129,7 +127,7 @@ class Attendance:
         if planned is not None:
             for site, problem in self._excused(self._updates, planned.deadline_s, why_absent, now):
                 # A revoked site can have reported another problem before.
-                has_left = problem in _LEAVING_PROBLEMS or why_absent(site, planned.deadline_s) == "revoked"
+                has_left = problem in LEAVING or why_absent(site, planned.deadline_s) == "revoked"
                 if site in self._in_masked_total and not has_left:
                     continue
                 # The code "refused" abandons the task. ``attempt`` normally identifies a client's try at the task, and

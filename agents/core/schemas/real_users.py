@@ -150,6 +150,9 @@ PROBLEMS: dict[Problem, str] = {
     "held_back": "it holds back data that have changed",
 }
 """Why a real user does not train, or sends no scores. Each sentence follows the user's name and a colon."""
+LEAVING: tuple[Problem, ...] = ("revoked", "declined", "few_photos")
+"""If sites label their own photos, these take a site's earlier sums out of the next model. It may not take part any
+more, does not want to, or no longer has the photos."""
 WITHHELD: dict[Waiting, str] = {
     "undecided": "awaits the site's approval",
     "declined": "is refused by the site",

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, RunStarted
@@ -260,7 +261,11 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> D
     changes = _without_files(started, changes)
     # The sites are those of the earlier run by default. Only a live bus can check their invitations.
     assert isinstance(bus, Bus | SiteDirectory), "simulations have called check_on_server"
-    return await with_invited(bus, changes.with_defaults(fields.SITES.to(config.sites)))
+    changes = await with_invited(bus, changes.with_defaults(fields.SITES.to(config.sites)))
+    if config.teaches_sites and quorum_of(config.quorum.fraction, config.users) == 1:
+        # One site stays enough for a round, however many the new run has.
+        changes = changes.with_defaults(fields.QUORUM_FRACTION.to(1 / len(changes.get(fields.SITES) or config.sites)))
+    return changes
 
 
 def _without_files(started: RunStarted, changes: Draft) -> Draft:

@@ -82,8 +82,8 @@ class Lineage:
                 self.runs[data.run] = RunHistory(data, parent, number)
             case ModelPublished() if run:
                 run.newest = data.round
-                # A round can leave the model unchanged, and is then not the origin of that model.
-                if data.model != data.parent:
+                # A round can leave the model unchanged or return to the base model, and is then not its origin.
+                if data.model.sha256 not in (data.parent.sha256, run.started.base_model.sha256):
                     self._makers.setdefault(data.model.sha256, (run, data.round))
             case UpdateSubmitted() if run:
                 # All models from this round on contain the site.

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
+from fedbus.agents.core.rounds.protected_settings import fewest_users
 from fedbus.agents.core.rounds.run_state import quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.protection import OWN_HELPER
-from fedbus.agents.core.schemas.real_users import PROBLEMS, REFUSED_VERSIONS, SiteState
+from fedbus.agents.core.schemas.real_users import LEAVING, PROBLEMS, REFUSED_VERSIONS, SiteState
 from fedbus.agents.core.schemas.run_config import default_decay
 from fedbus.bus.client import Bus
+from fedbus.data.wording import number_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.tools.views.refusals import refusal_of
 from fedbus.tools.views.run import RunView
@@ -29,14 +31,39 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
     if not absent:
         return []
     others = [name for name in view.real_users if name not in absent]
-    quorum = view.started.config.quorum
+    config = view.started.config
+    needed = max(quorum_of(config.quorum.fraction, view.users), fewest_users(config))
     # If enough sites remain for a round, the run continues by itself. Otherwise, only a new run can do without them.
-    if len(others) >= quorum_of(quorum.fraction, view.users):
-        lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
-    elif others and not view.started.config.share_min_count:
+    if config.teaches_sites and len(others) < needed:
+        lines.append(f"a round waits until it has the sums of {number_of(needed, 'sites')}")
+    elif missed := _missed_in_masked_total(view, absent, states):
+        lines.append(
+            "with secure aggregation, a round needs each site of the newest model; "
+            f"to make the next one without {missed[0]}: fedbus site revoke {missed[0]}"
+        )
+    elif len(others) >= needed:
+        lines.append(f"the others go on without a site that has been away for {config.quorum.deadline_s:g} s")
+    elif others and not config.share_min_count:
         budgets = [site for site in invited if site.site in others and site.budget]
         lines += _way_without(view, absent, others, budgets)
     return lines
+
+
+def _missed_in_masked_total(view: RunView, absent: Sequence[str], states: Mapping[str, SiteState]) -> list[str]:
+    """Return the absent sites that the open round cannot excuse, because masks hide their sums in the newest model."""
+    newest = view.rounds.get(view.newest_model_round)
+    model = newest.rules.published if newest else None
+    has_open_round = any(round_.phase == "open" for round_ in view.rounds.values())
+    if not (view.has.masks and has_open_round and model and model.head):
+        return []
+
+    def has_left(name: str) -> bool:
+        joined = view.real_users[name].joined
+        is_revoked = name in states and states[name].state == "revoked"
+        return is_revoked or (joined is not None and joined.problem in LEAVING)
+
+    in_total = set(model.head.sites).intersection(absent)
+    return sorted(name for name in in_total if not has_left(name))
 
 
 def _way_without(

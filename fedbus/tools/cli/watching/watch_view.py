@@ -171,13 +171,15 @@ class RunPicture:
 
     def _progress(self, round_: RoundView, width: int, *, plain: bool) -> RenderableType:
         """Return the bar that shows how much of its quorum the open round has."""
-        text = f" {round_.counted} of {round_.quorum} updates"
+        # A round on request needs only one site, but usually waits for all.
+        expected = round_.users if self.view.has.rounds_on_request else round_.quorum
+        text = f" {round_.counted} of {expected} updates"
         left = None if self.obstacles else time_left(self.view, self.now).round
         # The speed of one site says nothing about that of another.
         if left is not None and not self.view.has.named_users:
             text += f", {about(left)} to go"
         size = max(8, min(BAR_WIDTH, width - LABEL_WIDTH - BAR_TEXT))
-        done, rest = bar(round_.counted, round_.quorum, size, plain=plain)
+        done, rest = bar(round_.counted, expected, size, plain=plain)
         return labelled_row(f"round {round_.number}", (done, "green"), (rest, "dim"), text)
 
     def _pace(self) -> str:

@@ -6,8 +6,10 @@ import pytest
 
 from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteState
 from fedbus.tools.status.absent_sites import absent_users
-from tests.support.builders import config
+from fedbus.tools.views.run import RunView
+from tests.support.builders import RUN, config
 from tests.support.site_views import SITES, SiteRun, joined, scored
+from tests.unit.class_sums import taught_run
 
 
 class Directory:
@@ -84,3 +86,24 @@ async def test_the_advised_run_has_the_remaining_rounds_at_their_learning_rates(
     run.open(3)
     *_, way = await absent_users(Directory(lyon="away"), run.view)
     assert way.endswith("--rounds 3 --learning-rate 0.2 --learning-rate-decay 0.5")
+
+
+@pytest.mark.parametrize(
+    ("masked", "states", "way"),
+    [
+        (False, {"lyon": "away", "oslo": "away"}, "the others go on"),
+        (False, dict.fromkeys(taught_run.SITES, "away"), "the sums of 1 site$"),
+        (True, {"lyon": "away"}, "fedbus site revoke lyon$"),
+        (True, {"lyon": "revoked"}, "the others go on"),
+        (True, {"lyon": "away", "oslo": "away"}, "the sums of 3 sites$"),
+    ],
+)
+async def test_a_round_on_request_says_which_sites_it_needs(masked, states, way):
+    run = taught_run.TaughtRun(masked=masked)
+    run.round(1, **dict.fromkeys(taught_run.SITES, taught_run.sums_of(0)))
+    run.round(2)
+    view = RunView(RUN)
+    for stored in run.stream.events:
+        view.fold(stored)
+    *_, last = await absent_users(Directory(**{"graz": "connected"} | states), view)
+    assert re.search(way, last)
