@@ -5,8 +5,6 @@ All of them share this machine's cache of features. If teacher and student have 
 
 from __future__ import annotations
 
-import ctypes
-import gc
 from collections.abc import Sequence
 from functools import lru_cache
 from pathlib import Path
@@ -20,6 +18,7 @@ from fedbus.agents.labeller.vision_model import as_picture
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
+from fedbus.bus.process.garbage import return_freed_memory
 
 _RESAMPLING = Image.Resampling.BILINEAR
 """The filter of SigLIP 2's image processor."""
@@ -52,7 +51,4 @@ def open_encoder(artifacts: Path) -> ImageEncoder:
 def close_encoder() -> None:
     """Free the memory of the open encoder, which is some hundred megabytes. No labeller may still use it."""
     open_encoder.cache_clear()
-    gc.collect()
-    # glibc would keep the freed memory for this process. Other C libraries lack this function.
-    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
-        trim(0)
+    return_freed_memory()

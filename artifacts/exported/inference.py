@@ -75,6 +75,8 @@ def inference_pieces(
     if reuses_backbone:
         files = {role: path for role, path in files.items() if role != "exact_prefix"}
     quantises = eight_bits and not reuses_backbone
+    # Building can add to them.
+    weights = dict(weights)
     try:
         model = build(manifest, files, weights, source)
     except (OSError, ValueError, KeyError, onnx.checker.ValidationError) as error:

@@ -28,6 +28,7 @@ from fedbus.data.tables.schema import Scaling
 from fedbus.data.wording import some_of
 
 _TOKEN_IDS = "input_ids"
+_LARGE_TENSOR_BYTES = 1 << 16
 
 
 def whole_eval_model(manifest: ArtifactManifest, files: Mapping[str, Path], weights: Weights, source: str) -> Any:
@@ -53,7 +54,7 @@ def whole_predict_model(manifest: ArtifactManifest, files: Mapping[str, Path], w
 
     This is for artifacts without an eval model. Their graph `predict` contains only the trained part of the model, so
     the frozen backbone, if there is one, is put in front of it. If the backbone is stored as float16 or int8, its
-    float32 version `exact_prefix` is used.
+    float32 version `exact_prefix` is used. Large tensors inside the backbone's graph are added to `weights`.
     """
     model = _with_weights(files["predict"], weights)
     # The graph takes all trained tensors as one flat input. Turn that input into a constant.
@@ -61,9 +62,8 @@ def whole_predict_model(manifest: ArtifactManifest, files: Mapping[str, Path], w
     model.graph.initializer.append(numpy_helper.from_array(parameters, names.PARAMETERS))
     replace_all(model.graph.input, (value for value in model.graph.input if value.name != names.PARAMETERS))
     if prefix := files.get("exact_prefix", files.get("prefix")):
-        model = compose.merge_models(
-            _with_weights(prefix, weights), model, [(names.FEATURES, names.FEATURES)], prefix1="frozen."
-        )
+        frozen = _without_large_tensors(_with_weights(prefix, weights), weights)
+        model = compose.merge_models(frozen, model, [(names.FEATURES, names.FEATURES)], prefix1="frozen.")
     rename_values(model.graph, {model.graph.input[0].name: source, model.graph.output[0].name: LOGITS})
     return model
 
@@ -164,6 +164,18 @@ def _with_weights(path: Path, weights: Weights) -> Any:
         elif tensor.name in weights:
             tensor.CopyFrom(numpy_helper.from_array(weights[tensor.name], tensor.name))
     return model
+
+
+def _without_large_tensors(model: Any, weights: Weights) -> Any:
+    """Move a model's large tensors into the weights. Merging it would otherwise copy them several times."""
+    for tensor in model.graph.initializer:
+        if tensor.ByteSize() >= _LARGE_TENSOR_BYTES and tensor.HasField("raw_data"):
+            weights[tensor.name] = numpy_helper.to_array(tensor)
+            tensor.ClearField("raw_data")
+            tensor.data_location = TensorProto.EXTERNAL
+            refer_to_weight(tensor)
+    # Only a new message frees the memory of cleared fields.
+    return onnx.ModelProto.FromString(model.SerializeToString())
 
 
 def return_estimate(model: Any, spec: ModelFacts) -> None:

@@ -16,6 +16,7 @@ from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.weights import has_small_backbone, small_model_roles, whole_model_roles
 from fedbus.bus.memory.log import EventLog
+from fedbus.bus.process.garbage import return_freed_memory
 from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.process.systems import shell_line
 from fedbus.tools.analysis.model_export import write_model
@@ -25,7 +26,7 @@ from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.tools.sites.run_feed import RunFeed
 
 LOOK_EVERY_S = 0.1
-_SCORES_WAIT_S = 5.0
+_SCORES_WAIT_S = 20.0
 """Seconds after which a model is exported without the site's scores, as while it passes its photos."""
 _writing = threading.Lock()
 """An export goes on in its thread after its task is cancelled. The next one has to wait for it."""
@@ -103,6 +104,8 @@ class ModelFolder:
             except ModelExportError as error:
                 log.warning("%s: %s was not saved: %s", published.run, model, error.with_hint)
                 return
+            finally:
+                return_freed_memory()
             self._saved = version
         if earlier and earlier.published is published:
             return

@@ -21,6 +21,7 @@ from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT, Problem
 from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.bus.process.garbage import return_freed_memory
 from fedbus.class_sums.settings import head_shape
 from fedbus.class_sums.taught import TaughtSums
 from fedbus.data.wording import number_of
@@ -74,7 +75,11 @@ class PhotoLearner(SiteLearner[Vector]):
 
     def refresh(self, check: Callable[[], None] = lambda: None) -> None:
         """Pass new photos through the encoder, and list them for the review."""
-        self._read_labels(self._collector.collect(check))
+        collection = self._collector.collect(check)
+        if self._labelled is None or collection is not self._labelled.collection:
+            # The encoder has taken some hundred megabytes.
+            return_freed_memory()
+        self._read_labels(collection)
 
     @property
     def has_enough_photos(self) -> bool:
