@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.tools.sites.photos.review_page import list_file
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation
-from tests.support.photo_sites import CLASSES, PERIOD, class_of, write_photos, write_teacher
+from tests.support.photo_sites import CLASSES, PERIOD, class_of, label_in_csv, rows_of, write_photos, write_teacher
 
 
 class PhotoFederation(Federation):
@@ -46,18 +43,7 @@ class PhotoFederation(Federation):
 
     def label(self, name: str, numbers: Iterable[int], *, instead: Mapping[int, str] | None = None) -> None:
         """Give photos their true classes in the site's CSV file, as its operator would."""
-        labels = {f"photo-{number:04}.png": (instead or {}).get(number, class_of(number)) for number in numbers}
-        rows = rows_of(file := list_file(self.folder / name))
-        for row in rows:
-            if row["file"] in labels:
-                row.update(label=labels.pop(row["file"]), given_by="person")
-        assert not labels
-        edited = self.folder / "edited.csv"
-        with edited.open("w", newline="") as stream:
-            writer = csv.DictWriter(stream, rows[0])
-            writer.writeheader()
-            writer.writerows(rows)
-        edited.replace(file)
+        label_in_csv(self.folder / name, numbers, instead)
 
     async def accuracy(self, name: str, run: str) -> float:
         """Return that of ``fedbus model predict`` with the site's model, on photos that no site has."""
@@ -66,8 +52,3 @@ class PhotoFederation(Federation):
         await self.shell.run("model", "predict", f"{name}/{run}/model", str(photos), "-o", str(out))
         rows = rows_of(out)
         return sum(row["class"] == class_of(row["file"]) for row in rows) / len(rows)
-
-
-def rows_of(file: Path) -> list[dict[str, str]]:
-    with file.open(newline="", encoding="utf-8-sig") as stream:
-        return [*csv.DictReader(stream)]

@@ -45,7 +45,7 @@ async def test_labels_of_four_sites_correct_the_teacher_with_and_without_masks(s
     assert second.examples == first.examples == 4 * 96
     assert second.head.unconfirmed == ()
     await federation.has_model("bern", "parts", 2)
-    assert re.search(r"round 2 gets the sums of 96 photos in \d groups, with 6 labels from you", bern.said)
+    assert "round 2 gets the site's sums, with 6 labels from you" in bern.said
     assert await federation.accuracy("bern", "parts") == 1
     await federation.until("parts", ModelEvaluated, round=2)
 
@@ -103,5 +103,5 @@ async def test_a_small_a_late_and_a_killed_site_get_the_model_and_join_later(she
     federation.label("bern", range(6, 12))
     (shell.folder / "classes.csv").write_text("name,description\nblue,\nlime,\nRed,red\nother,\n")
     await federation.teach("more", classes="classes.csv")
-    await bern.says("more: round 1 gets the sums of 36 photos in 3 groups, with 6 labels from you")
+    await bern.says("more: round 1 gets the site's sums, with 6 labels from you")
     assert "the encoder has passed" not in bern.said

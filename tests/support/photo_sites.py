@@ -6,7 +6,8 @@ class. So it gets ``TEACHER_ACCURACY``, and one label for each colour makes a mo
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import csv
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 import numpy as np
@@ -20,6 +21,7 @@ from fedbus.artifacts.encoders.graph import encoder_graph
 from fedbus.artifacts.encoders.siglip_layers import image_encoder
 from fedbus.artifacts.siglip.files import SiglipFiles
 from fedbus.artifacts.siglip.texts import embed_texts
+from fedbus.tools.sites.photos.review_page import list_file
 from tests.support.tiny_siglip import SIDE, WIDTH, write_siglip
 
 CLASSES = ("red", "lime", "blue")
@@ -60,6 +62,27 @@ def write_photos(folder: Path, numbers: Iterable[int], *, in_class_folders: bool
         parent.mkdir(parents=True, exist_ok=True)
         Image.fromarray(photo(number)).save(parent / f"photo-{number:04}.png")
     return folder
+
+
+def rows_of(file: Path) -> list[dict[str, str]]:
+    with file.open(newline="", encoding="utf-8-sig") as stream:
+        return [*csv.DictReader(stream)]
+
+
+def label_in_csv(site_folder: Path, numbers: Iterable[int], instead: Mapping[int, str] | None = None) -> None:
+    """Give photos their true classes in a site's label list, or those in ``instead``."""
+    labels = {f"photo-{number:04}.png": (instead or {}).get(number, class_of(number)) for number in numbers}
+    rows = rows_of(file := list_file(site_folder))
+    for row in rows:
+        if row["file"] in labels:
+            row.update(label=labels.pop(row["file"]), given_by="person")
+    assert not labels
+    edited = site_folder / "edited.csv"
+    with edited.open("w", newline="") as stream:
+        writer = csv.DictWriter(stream, rows[0])
+        writer.writeheader()
+        writer.writerows(rows)
+    edited.replace(file)
 
 
 def write_teacher(folder: Path) -> Path:

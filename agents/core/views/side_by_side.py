@@ -16,7 +16,9 @@ AGREEMENT_CAVEAT = (
     "Agreement is not accuracy: it counts how often a model repeats a site's present labels and guesses. That favours "
     "the own model, which has learnt them, and without labels the teacher."
 )
-HOW_TO_GET_ACCURACY = "For accuracy, label the test photos on the site's review page, or add photos in test/CLASS/."
+HOW_TO_GET_ACCURACY = (
+    "For accuracy, label the test photos on the site's review page, if it has any, or add photos in test/CLASS/."
+)
 UNCONFIRMED = "Nobody has confirmed these classes with a label, so they rest on the teacher alone"
 MOST_NAMED_CLASSES = 10
 

@@ -38,7 +38,7 @@ export const ADVICE_ON_OWN_CLASSES = 'describe what each class looks like in a C
 export const ADVICE_ON_BACKBONE = 'add photos or correct some labels; if you chose a small --model, try google/siglip2-base-patch16-224';
 /** Remarks on the scores of sites whose photos a teacher labels. */
 export const SIDE_BY_SIDE = {
-  on_agreement: 'Agreement is not accuracy: it counts how often a model repeats a site\'s present labels and guesses. That favours the own model, which has learnt them, and without labels the teacher. For accuracy, label the test photos on the site\'s review page, or add photos in test/CLASS/.',
+  on_agreement: 'Agreement is not accuracy: it counts how often a model repeats a site\'s present labels and guesses. That favours the own model, which has learnt them, and without labels the teacher. For accuracy, label the test photos on the site\'s review page, if it has any, or add photos in test/CLASS/.',
   unconfirmed: 'Nobody has confirmed these classes with a label, so they rest on the teacher alone',
 };
 /** From this mean AUC on, probabilities tell classes apart. */

@@ -133,15 +133,8 @@ class PhotoLearner(SiteLearner[Vector]):
             message = f"this site has {taught.photos:,} photos, and class sums take up to {MAX_WEIGHT:,}"
             raise SiteProblemError("too_large", message, hint="join with a sample of them")
         self._in_last_sums = self._labelled
-        grouped = np.concatenate([group.photos for group in latest.groups])
-        log.info(
-            "%s: round %d gets the sums of %s in %s, with %s from you",
-            self._name,
-            task.spec.round,
-            number_of(len(grouped), "photos"),
-            number_of(len(latest.groups), "groups"),
-            number_of(len(latest.lesson.known), "labels"),
-        )
+        labels = number_of(len(latest.lesson.known), "labels")
+        log.info("%s: round %d gets the site's sums, with %s from you", self._name, task.spec.round, labels)
         # This number follows from the sums, so it tells nothing more.
         return Trained(NO_DELTA, max(1, taught.photos), sums=taught.integers())
 
