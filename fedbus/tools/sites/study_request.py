@@ -285,8 +285,8 @@ def _group_lines(min_count: int) -> Iterator[str]:
     )
     yield (
         "reveals: how frequent each class is, even one with a single photo, and each group's average content and "
-        "classes. No single photo's vector follows from the sums or their differences. Whoever has a photo can still "
-        "often tell whether it is among them, and a crafted encoder or teacher can single out any"
+        "classes. Differences of the sums can show one photo's class, but no single photo's vector. Whoever has a "
+        "photo can still often tell whether it is among them, and a crafted encoder or teacher can single out any"
     )
 
 

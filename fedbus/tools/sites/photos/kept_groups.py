@@ -122,7 +122,7 @@ def _sentences(grouping: Grouping, photos: PresentPhotos, min_count: int) -> Ite
         yield f"the sums are those of {number_of(sent, 'single photos')}, because --min-count 1 forms no groups"
         return
     if sent:
-        yield f"the sums are those of {number_of(sent, 'photos')} in {number_of(len(grouping.sent), 'groups')}"
+        yield f"has {number_of(sent, 'photos')} in {number_of(len(grouping.sent), 'groups')}"
     if grouping.copies:
         yield f"copies or near copies of another photo, which fill no group: {grouping.copies:,}"
     if grouping.waiting:

@@ -17,21 +17,30 @@ from PIL import Image
 import fedbus
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.learning.integer_sums import UNIT
+from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.schemas.events import UserEvaluated, UserJoined
+from fedbus.agents.labeller.classifiers import open_classifier
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.formats import LaterFormatError
+from fedbus.class_sums.taught import TaughtSums
+from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from fedbus.tools.sites.audit import SENT_LOG
 from fedbus.tools.sites.audit_text import audit_lines
 from fedbus.tools.sites.head_learner import HeadLearner
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.photos.kept_groups import GROUPS_FILE, kept_groups
+from fedbus.tools.sites.photos.learner import PhotoLearner
 from fedbus.tools.sites.study_request import SiteTerms, run_request
-from tests.support.photo_sites import CLASSES, is_rare, photo, write_photos, write_teacher
+from tests.support.builders import ANY_REF
+from tests.support.own_code import task
+from tests.support.photo_sites import CLASSES, TEACHER_ACCURACY, is_rare, photo, write_photos, write_teacher
 from tests.support.tiny_siglip import SIDE, WIDTH
 
 USUAL = [number for number in range(400) if not is_rare(number)]
 RED, LIME, BLUE = USUAL[0::3], USUAL[1::3], USUAL[2::3]
+SHAPE = HeadShape(len(CLASSES), WIDTH)
 FEATURES = np.random.default_rng(0).normal(size=(100, 8))
 
 
@@ -51,7 +60,7 @@ class Rehearsal:
         def watched(learner: HeadLearner, *arguments: Any) -> Any:
             trained = train(learner, *arguments)
             self.runs[learner._run.site] = learner._run
-            self.sums[learner._run.site] = ClassSums.read(trained.sums / UNIT, HeadShape(len(CLASSES), WIDTH))
+            self.sums[learner._run.site] = ClassSums.read(trained.sums / UNIT, SHAPE)
             return trained
 
         monkeypatch.setattr(HeadLearner, "train", watched)
@@ -95,7 +104,7 @@ def test_a_later_call_sends_the_stored_means_and_logs_the_rest(run: SiteRun, tmp
     written = (tmp_path / GROUPS_FILE).stat()
     with caplog.at_level(logging.INFO):
         assert sent(run, range(1, 37)) == first
-    assert "the sums are those of 29 photos in 3 groups" in caplog.text
+    assert "has 29 photos in 3 groups" in caplog.text
     assert "wait until 10 different new photos can form a group (--min-count): 7" in caplog.text
     assert (tmp_path / GROUPS_FILE).stat().st_ino == written.st_ino
     assert [*audit_lines(tmp_path)][1:] == ["    30 photos in 3 groups so far"]
@@ -179,3 +188,50 @@ def test_a_site_with_few_photos_or_only_copies_sends_zeros(rehearsal: Rehearsal)
 def test_a_run_that_learns_nothing_fails(rehearsal: Rehearsal) -> None:
     with pytest.raises(FedbusError, match="min-count"):
         rehearsal.run(oslo=USUAL[:9], bern=USUAL[9:18])
+
+
+@pytest.fixture
+def taught_run(any_run: SiteRun, rehearsal: Rehearsal, tmp_path: Path) -> SiteRun:
+    """Return a run that both kinds of learners can open, because it has a schema and a teacher."""
+    teacher = str(rehearsal.teacher)
+    folder = build_pretrained(teacher, CLASSES, whole_photos=True)
+    manifest = load_manifest(folder)
+    (tmp_path / "teacher").write_bytes(open_classifier(teacher, CLASSES, 0.4).teacher.to_bytes())
+    files = {file.ref: folder / file.path for file in manifest.files.values()} | {ANY_REF: tmp_path / "teacher"}
+    dataset = any_run.dataset.model_copy(update={"teacher": ANY_REF})
+    return SiteRun("oslo", any_run.started, dataset, manifest, tmp_path, files.__getitem__, site_folder=tmp_path)
+
+
+def taught_sums(setup: SiteSetup, run: SiteRun) -> TaughtSums:
+    trained = PhotoLearner(setup, run).train(NO_DELTA, task(sums=TaughtSums.size(SHAPE)))
+    return TaughtSums.read(trained.sums, SHAPE)
+
+
+def test_runs_with_and_without_a_teacher_share_their_groups(taught_run: SiteRun, tmp_path: Path) -> None:
+    data = write_photos(tmp_path / "photos", range(40), in_class_folders=True)
+    files = sorted(data.glob("*/*"))
+    for number, file in enumerate(files):
+        # The usual photos are noise of single pixels, which resizing would not keep.
+        blocks = np.random.default_rng(number).integers(256, size=(4, 4, 3), dtype=np.uint8)
+        Image.fromarray(blocks).resize((128, 96)).save(file)
+    setup = SiteSetup(data, held_out=write_photos(tmp_path / "test", range(40, 46), in_class_folders=True))
+    labelled = HeadLearner(setup, taught_run).train(NO_DELTA, task(sums=SHAPE.sums(with_gram=True)))
+    for file in files[1::2]:
+        with Image.open(file) as picture:
+            picture.resize((96, 72)).save(file.with_suffix(".jpg"), quality=90)
+        file.unlink()
+    files[0].unlink()
+    taught = taught_sums(setup, taught_run)
+    assert taught.photos == 39
+    grams = [ClassSums.read(labelled.sums / UNIT, SHAPE).gram, taught.sums.gram]
+    assert np.linalg.matrix_rank(np.vstack(grams), tol=1e-6) == 4
+
+
+def test_a_few_labels_overrule_the_teacher_in_groups_that_it_has_formed(taught_run: SiteRun, tmp_path: Path) -> None:
+    setup = SiteSetup(tmp_path / "photos")
+    write_photos(setup.data / "unlabelled", range(12, 72))
+    guessed = taught_sums(setup, taught_run)
+    write_photos(setup.data, range(12), in_class_folders=True)
+    corrected = taught_sums(setup, taught_run)
+    assert guessed.sums.examples < corrected.sums.examples / 4
+    assert corrected.kept / corrected.sums.examples == pytest.approx(TEACHER_ACCURACY, abs=0.01)
