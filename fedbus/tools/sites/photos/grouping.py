@@ -197,7 +197,7 @@ def _of_different_persons(indices: Indices, photos: PresentPhotos, min_count: in
 
 def _union(parts: Sequence[KeptGroup]) -> KeptGroup:
     counts = [len(part.sketches) for part in parts]
-    encoders = [encoder for encoder in parts[0].means if all(encoder in part.means for part in parts)]
+    encoders = set.intersection(*(set(part.means) for part in parts))
     means = {encoder: np.average([part.means[encoder] for part in parts], 0, counts) for encoder in encoders}
     sketches = {name: sketch for part in parts for name, sketch in part.sketches.items()}
     return KeptGroup(sketches, sum(part.size for part in parts), means)
