@@ -26,6 +26,6 @@ done
 
 # Windows gets only the packages of sites.
 resolve windows "$(.venv/bin/python -c '
-from fedbus.bus.process.site_packages import SITE_EXTRAS, SITE_PACKAGES
-print(*set(SITE_PACKAGES).union(*SITE_EXTRAS.values()), sep="\n")')"
+from fedbus.bus.process.site_packages import ACCELERATOR, SITE_EXTRAS, SITE_PACKAGES
+print(*set(SITE_PACKAGES).union(*SITE_EXTRAS.values()) - {ACCELERATOR}, sep="\n")')"
 exit $failed

@@ -182,8 +182,14 @@ def _metadata(whole: Distribution, version: str) -> str:
     lines += [f"Requires-Dist: {requirements.get(name, name)}" for name in SITE_PACKAGES]
     for extra, names in SITE_EXTRAS.items():
         lines.append(f"Provides-Extra: {extra}")
-        lines += [f'Requires-Dist: {requirements.get(name, name)}; extra == "{extra}"' for name in names]
+        lines += [f"Requires-Dist: {_in_extra(requirements.get(name, name), extra)}" for name in names]
     return "\n".join([*lines, "", _DESCRIPTION])
+
+
+def _in_extra(requirement: str, extra: str) -> str:
+    """Return a requirement that holds only for an extra. It keeps its condition on the system."""
+    package, _, condition = requirement.partition("; ")
+    return f'{package}; ({condition}) and extra == "{extra}"' if condition else f'{package}; extra == "{extra}"'
 
 
 def _requirements_by_name(whole: Distribution) -> dict[str, str]:

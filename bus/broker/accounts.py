@@ -40,7 +40,8 @@ _Block = dict[str, object]
 
 def new_passwords(kept: Mapping[str, str] | None = None) -> dict[str, str]:
     """Return a password for each role: the one in ``kept``, or else a new random one."""
-    return {role: (kept or {}).get(role) or secrets.token_urlsafe(24) for role in roles()}
+    kept = kept or {}
+    return {role: kept.get(role) or secrets.token_urlsafe(24) for role in roles()}
 
 
 def has_global_streams(store: Path) -> bool:

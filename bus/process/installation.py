@@ -11,7 +11,7 @@ from pathlib import Path
 from types import ModuleType
 
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.site_packages import SITE_DISTRIBUTION, SITE_EXTRAS, extras_with, package_of
+from fedbus.bus.process.site_packages import ACCELERATOR, SITE_DISTRIBUTION, SITE_EXTRAS, extras_with, package_of
 from fedbus.bus.process.systems import shell_line
 
 _EXTRA = re.compile(r"fedbus(?:-site)?\[(.+)\]")
@@ -80,6 +80,8 @@ def require_extra(extra: str) -> None:
     if not is_site_install():
         return
     for package in SITE_EXTRAS[extra]:
+        if package == ACCELERATOR:
+            continue
         try:
             distribution(package)
         except PackageNotFoundError:
@@ -143,7 +145,8 @@ def install_command(requirement: str, *, without: tuple[str, ...] = ()) -> str:
         installed = installed_distribution()
     except PackageNotFoundError:
         return "make setup-dev"
-    needed = [package for package in requirements_of(installed, extra[1]) if not package.startswith(without)]
+    left_out = (*without, ACCELERATOR)
+    needed = [package for package in requirements_of(installed, extra[1]) if not package.startswith(left_out)]
     return _install(*needed)
 
 

@@ -26,11 +26,13 @@ SITE_PACKAGES = (
 )
 """The packages that every site needs. They suffice for a site with its own code, and for a helper."""
 
+ACCELERATOR = "openvino"
+"""Passes photos faster on some processors. Only some systems get it, and a site works without it."""
 _TABLES = ("flatbuffers", "onnx", "onnxruntime", "pandas", "protobuf", "python-calamine", "rapidfuzz", "threadpoolctl")
 SITE_EXTRAS = {
     "tables": _TABLES,
     # Photos and texts need the same engine, and their labels can be in a table. The review page needs a server.
-    "photos": ("pillow", "pillow-heif", "starlette", "uvicorn", *_TABLES),
+    "photos": ("pillow", "pillow-heif", "starlette", "uvicorn", ACCELERATOR, *_TABLES),
     "texts": ("tokenizers", *_TABLES),
     "parquet": ("polars", *_TABLES),
     "spss-stata-sas": ("pyreadstat", *_TABLES),

@@ -42,16 +42,15 @@ async def start_notices(
     sources = run.sources
     # Statistical fits and the models of the user's own code have no ONNX graph, and no manifest of one.
     manifest = await _manifest_of(sources, objects) if config.has_graph else None
+    notices: list[Notice] = []
     if isinstance(sources, RunObjects):
         model = await objects.info(sources.base_model) if objects is not None else None
         if model is None:
             return []
         parameters = model.size // 4  # A parameter is a float32.
-        notices = []
     elif isinstance(sources, SiteSources):
         # The examples stay at sites or with the visitors of a website, so there are no data to inspect.
         parameters = sources.manifest.trainable_count
-        notices = []
         if sources.code:
             notices += [DataNotice(text, is_warning=True) for text in code_notices(config, read_source(sources.code))]
     else:

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.draft import SettingField
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.manifest import load_manifest
@@ -25,7 +27,7 @@ from fedbus.tools.starting.workspace import Workspace
 
 _LABELLED = "leave it out; or, if the sites have labelled all their examples, leave `sources.classes` out"
 _AT_SITES = "leave it out; each site names its photos in fedbus site join"
-_HINTS = {
+_HINTS: dict[SettingField[Any], str] = {
     **dict.fromkeys((fields.SCHEMA, fields.ARTIFACTS, fields.CODE, fields.INITIAL, fields.PYTHON), _LABELLED),
     **dict.fromkeys((fields.DATA, fields.HELD_OUT, fields.EXAMPLES_PER_USER, fields.PARTITION), _AT_SITES),
 }

@@ -19,7 +19,7 @@ _MODEL_HINT = "first name the model: the folder of a demo or an export, a record
 
 
 def graph_of_run(run: str, folder: Path, problem: str) -> Path:
-    """Export the result of a run into a folder, and return the ONNX file. ``problem`` says why ``run`` is no export."""
+    """Export the result of a run into a folder, and return the ONNX file. Errors begin with ``problem``."""
     path = Path(run)
     is_name_of_run = path.name == run
     has_recording = any(map(is_recording_name, (path, *path.glob("*"))))

@@ -1,4 +1,4 @@
-"""End the open runs that wait for *edge sites*, which earlier versions connected through a broker of their own."""
+"""End the open runs that wait for *edge sites*. In earlier versions, these were sites with their own broker."""
 
 from __future__ import annotations
 

@@ -40,6 +40,9 @@ def test_the_wheel_has_valid_metadata_a_licence_the_services_and_the_manual() ->
     metadata = Metadata.from_email((info / "METADATA").read_bytes())
     assert {"tables", "photos", "texts"} <= set(metadata.provides_extra)
     assert Requirement("numpy>=2.3.2") in metadata.requires_dist
+    (openvino,) = (requirement for requirement in metadata.requires_dist if requirement.name == "openvino")
+    on_x86 = {"extra": "photos", "platform_machine": "x86_64"}
+    assert [openvino.marker.evaluate(on_x86 | {"sys_platform": name}) for name in ("linux", "win32")] == [True, False]
     assert b"MIT" in (info / "licenses/LICENSE").read_bytes()
     assert (root / "fedbus/services/fedbus-site.service").exists()
     assert (root / "fedbus/tools/analysis/paper/style.css").exists()
