@@ -1,7 +1,7 @@
 """Decide which model is the result of a run, so that all views name the same round and the same figure.
 
 With visitors, it is the model that their pages get. Otherwise it is the newest evaluated model while the run is open,
-and the best trained one once it has ended. For this choice, a run with rounds on request never ends.
+and the best trained one once it has ended. Without such scores, as with rounds on request, it is the newest model.
 ``browser_client/src/runs/result.ts`` does the same for the dashboard.
 """
 

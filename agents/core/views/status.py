@@ -99,11 +99,6 @@ class RunPhase:
         return has_next_round and self.ended_round + 1 not in self._later_rounds
 
     @property
-    def is_result_final(self) -> bool:
-        """Whether the run has ended, so that an earlier model can be its result. See ``result.py``."""
-        return self.finished is not None and not self.has.rounds_on_request
-
-    @property
     def status(self) -> RunStatus:
         """The status. It is ``waiting`` before ``run.started``, and whenever only a ``round.started`` is missing."""
         if self.finished is not None:
@@ -207,7 +202,7 @@ class RunSummary(RunPhase):
         """The model that all views of the run are about, or None while it has no score."""
         scores = (*self._scores.values(), *self._trained)
         shared = self.evaluated if self._choice else None
-        model = result_model(scores, has_ended=self.is_result_final, shared=shared)
+        model = result_model(scores, has_ended=self.finished is not None, shared=shared)
         if model is None or self.has.only_guesses(model.round):
             return None
         chosen = is_chosen(scores, self.has, has_ended=self.finished is not None, has_stop_rule=self.has_stop_rule)

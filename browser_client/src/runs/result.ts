@@ -42,7 +42,6 @@ export function baseScoreOf(view: RunView, model: ScoredRound): Score | null {
 /** Return the round of the run's result, which people download and try. Without scores, that is the newest model. */
 export function resultRound(view: RunView): number {
   if (view.visitors) return view.visitors.shared_round;
-  if (view.has.rounds_on_request) return newestRound(view);
   const scored = shownModel(view)?.round ?? 0;
   return scored > 0 ? scored : newestRound(view);
 }

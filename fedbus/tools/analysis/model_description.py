@@ -84,7 +84,8 @@ def _side_by_side_paragraphs(model: RunModel) -> list[str]:
         paragraphs.append(" ".join([f"At this site, {figures}.", *remarks]))
     for pool in model.side_by_side:
         is_explained = pool.measure == "agreement" and AGREEMENT_CAVEAT in model.own_scores
-        paragraphs.append(" ".join([f"Pooled {pooled_text(pool)}.", *(() if is_explained else remarks_on(pool))]))
+        remarks = [] if is_explained else [*remarks_on(pool)]
+        paragraphs.append(" ".join([f"The run reports the {pooled_text(pool)}.", *remarks]))
     if (unconfirmed := unconfirmed_text(model.unconfirmed)) not in model.own_scores:
         paragraphs.append(unconfirmed)
     return [*paragraphs, _about_labeller(model)]

@@ -117,7 +117,8 @@ async def export_run(bus: EventBus, run: str, exporter: Exporter, *, live: bool 
         TrackerUnavailableError: the tracker did not answer for ``UNREACHABLE_S`` seconds.
     """
     started = await find_run(bus, run)
-    if started.config.is_endless and live and not await end_of(bus, run):
+    stays_open = started.config.is_endless or started.config.teaches_sites
+    if stays_open and live and not await end_of(bus, run):
         log.warning("%s has no last round, so its export goes on until you stop it", run)
     view = RunView(run)
     exported = 0

@@ -79,7 +79,7 @@ class RunModels:
         """
         if choice == BEST:
             if (best := self.best) is None:
-                is_early = not self.scores and self.shared is None
+                is_early = not self.scores and self.shared is None and not self.is_newest_result
                 lacking = "been evaluated yet" if is_early else "a score that selects the best round"
                 raise ModelUnknownError(
                     f"no model of {self.run} has {lacking}",

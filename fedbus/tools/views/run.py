@@ -280,7 +280,7 @@ class RunView(RunPhase):
         """The model that all views of the run are about, or None while it has no score."""
         scored = self.scored
         shared = self.visitors.shared_round if self.visitors else None
-        model = result_model(scored.values(), has_ended=self.is_result_final, shared=shared)
+        model = result_model(scored.values(), has_ended=self.finished is not None, shared=shared)
         if model is None or self.started is None or self.has.only_guesses(model.round):
             return None
         has_stop_rule = self.started.config.has_stop_rule
@@ -309,8 +309,6 @@ class RunView(RunPhase):
     @property
     def result_round(self) -> int:
         """The round of the run's result, also if no model has a score."""
-        if self.has.rounds_on_request:
-            return self.newest_model_round
         shared = self.visitors.shared_round if self.visitors else None
         has_ended = self.finished is not None
         return result_round(self.scored.values(), self.newest_model_round, has_ended=has_ended, shared=shared)
@@ -380,9 +378,8 @@ class RunView(RunPhase):
                 self.started = data
                 self._router = RoundRouter(data.config)
                 self._hostile = frozenset(data.attackers)
-                self.real_users = {
-                    name: RealUserView(name, may_grow=self.has.side_by_side) for name in data.config.sites
-                }
+                may_grow = self.has.side_by_side
+                self.real_users = {name: RealUserView(name, may_grow=may_grow) for name in data.config.sites}
             case UserJoined() | UserEvaluated():
                 # No round's view needs a site's joins or evaluations.
                 if user := self.real_users.get(data.user):

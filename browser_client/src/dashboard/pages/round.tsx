@@ -91,11 +91,11 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         <Neighbours view={view} number={number} />
       </Heading>
       <CommandResponse commands={commands} />
+      {view.has.side_by_side && <SideBySideCard run={run} round={number} />}
       <dl class="figures first-leads">
         {hasScores && <HeldOutScores view={view} round={round} />}
         <FurtherFigures run={run} round={round} hasScores={hasScores} />
       </dl>
-      {view.has.side_by_side && <SideBySideCard run={run} round={number} />}
       <div class="columns even">
         {drawnSections > 1 && <Explanation run={run} round={round} />}
         {drawnSections > 2 && (

@@ -168,13 +168,15 @@ def absences(report: RunReport) -> Iterator[str]:
     if compared:
         yield from side_by_side_notes(compared)
     for site in report.real_users:
-        if site.problem and not (compared and compared.without_scores.get(site.user) == site.problem):
+        in_notes = compared.without_scores.get(site.user) if compared else None
+        if site.problem and site.problem != in_notes:
             yield f"{site.user} does not take part: {site.problem}"
         elif site.why_no_scores and not compared:
             yield f"{site.user} has no scores: {site.why_no_scores}"
         rounds_by_reason: dict[str, list[str]] = {}
         for number, reason in site.excused.items():
-            rounds_by_reason.setdefault(reason, []).append(str(number))
+            if reason != in_notes:
+                rounds_by_reason.setdefault(reason, []).append(str(number))
         for reason, rounds in rounds_by_reason.items():
             noun = "rounds" if len(rounds) > 1 else "round"
             yield f"{site.user} was excused in {noun} {first_of(rounds, SHOWN_ABSENCES)}: {reason}"

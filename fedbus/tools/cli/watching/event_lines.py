@@ -67,6 +67,9 @@ def log_line(stored: Stored, view: RunView) -> str | None:
                 "" if data.examples is None else f" with {number_of(data.examples, 'training examples', commas=False)}"
             )
             return f"{data.user} does not take part: {data.reason}" if data.problem else f"{data.user} joined{examples}"
+        # Round 0 is the teacher itself, and the scores of round 1 repeat it.
+        case ModelEvaluated(round=0) | EvaluationFailed(round=0) | UserEvaluated(round=0) if view.has.side_by_side:
+            return None
         case UserEvaluated() as data if data.user in view.real_users:
             return _real_user_line(data, view)
         # This special rejection concerns no update. It gives up the task of an absent site.
@@ -105,9 +108,6 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case ModelPublished() as data:
             # Clients measure a model before they train it, so a round reveals the accuracy of the previous model.
             return _own_accuracy_line(view, data.round - 1)
-        # Round 0 is the teacher itself, and the scores of round 1 repeat it.
-        case ModelEvaluated(round=0) | EvaluationFailed(round=0) if view.has.side_by_side:
-            return None
         case ModelEvaluated() as data if data.side_by_side:
             figures = "; ".join(map(pooled_text, data.side_by_side))
             return f"round {data.round}: {figures}; {_round_figures(view.rounds[data.round], view)}"
@@ -263,10 +263,11 @@ def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
     user = view.real_users[data.user]
     model = f"round {data.round}" if data.round else "base model"
     if data.side_by_side:
-        return f"{model} at {data.user}: {figures_text(data.side_by_side)}" if data.round else None
+        return f"{model} at {data.user}: {figures_text(data.side_by_side)}"
     if data.score is None:
         before = user.evaluations.get(data.round - 1)
-        if before and before.problem == data.problem:
+        has_line = data.round > 1 or not view.has.side_by_side
+        if before and has_line and before.problem == data.problem:
             return None
         return f"{model} at {data.user}: no scores: {user.why_no_scores}"
     measure = leading_measure(view.criterion, data.score)
