@@ -16,7 +16,7 @@ from fedbus.bus.schemas.values import Frozen, Name
 
 PhotoMeasure = Literal["accuracy", "agreement"]
 PHOTO_MEASURES: tuple[PhotoMeasure, ...] = get_args(PhotoMeasure)
-"""The one that says more comes first."""
+"""Displays list them in this order."""
 MOST_SCORED_PHOTOS = LARGEST_COUNT // MAX_SITES
 """Most photos in the scores of one site, so that the sum of all sites is a valid count."""
 

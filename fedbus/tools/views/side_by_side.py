@@ -55,4 +55,6 @@ def site_counts(view: RunView, number: int) -> dict[str, SideBySide]:
 
 def _why_no_scores(user: RealUserView, number: int) -> str:
     answer = user.evaluations.get(number)
-    return PROBLEMS[answer.problem] if answer and answer.problem else user.problem or NOT_SCORED
+    if answer and answer.problem:
+        return PROBLEMS[answer.problem]
+    return user.problem or NOT_SCORED

@@ -95,8 +95,10 @@ class PhotoScores:
             return "kept"
         if not self.has_groups:
             return "few_photos"
-        candidates = (self.accuracy, self.grouped_agreement)
-        return next((counts for counts in candidates if counts and counts.photos >= setup.min_count), "few_labels")
+        for counts in (self.accuracy, self.grouped_agreement):
+            if counts and counts.photos >= setup.min_count:
+                return counts
+        return "few_labels"
 
     def lines(self, unconfirmed: Sequence[str] = (), sent: SiteEvaluation | None = None) -> list[str]:
         """Return the lines for the site's log and its model's README. The first has the figures.

@@ -22,7 +22,7 @@ FEWEST_LOOSE = 100
 """With fewer loose photos, the training would miss the test photos."""
 TEST_SHARE = 0.1
 FEWEST_TESTS = 20
-"""A site sends a score only for twice its default ``--min-count``."""
+"""An accuracy on fewer photos is too uncertain to be worth their labels."""
 MOST_TESTS = 50
 """Nobody wants to label more."""
 SORTED_SHARE = 2 / 3

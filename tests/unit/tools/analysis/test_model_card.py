@@ -127,7 +127,7 @@ def test_the_readme_of_a_taught_site_has_its_own_and_the_pooled_scores(bundled: 
     assert "At this site, agreement on 50 training photos: teacher 80.0%" in introduction(at_site)
     for text in map(introduction, (model, at_site)):
         assert "the agreement on 100 training photos at 2 sites: teacher 80.0%, own model 100.0%" in text
-        assert text.count("Agreement is not accuracy") == text.count("teacher alone: dent.") == 1
+        assert text.count("Agreement is not accuracy") == text.count("the teacher: dent.") == 1
         assert "can repeat mistakes of m." in text
 
 

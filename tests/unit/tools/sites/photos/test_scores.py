@@ -51,7 +51,7 @@ def test_true_labels_of_held_out_photos_give_the_accuracy():
     assert scores.lines(["blue"], message) == [
         "accuracy on 60 test photos: teacher 66.7%, own model 66.7%, shared model 100.0%",
         "In accuracy, the shared model is 33.3 points above the teacher, and 33.3 points above the own model.",
-        "Nobody has confirmed these classes with a label, so they rest on the teacher alone: blue.",
+        "Nobody has confirmed these classes with a label, so the model knows them only from the teacher: blue.",
     ]
 
 
