@@ -49,7 +49,7 @@ def _table_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
 
 def _site_metrics(number: int, view: RunView) -> dict[str, float]:
     """Return each site's score of the round's model, and of the model that it trains alone."""
-    metrics = {}
+    metrics: dict[str, float] = {}
     for user in view.real_users.values():
         evaluation = user.evaluations.get(number)
         if evaluation is None:
