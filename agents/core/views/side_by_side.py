@@ -19,7 +19,7 @@ AGREEMENT_CAVEAT = (
 HOW_TO_GET_ACCURACY = (
     "For accuracy, label the test photos on the site's review page, if it has any, or add photos in test/CLASS/."
 )
-UNCONFIRMED = "Nobody has confirmed these classes with a label, so they rest on the teacher alone"
+UNCONFIRMED = "Nobody has confirmed these classes with a label, so the model knows them only from the teacher"
 MOST_NAMED_CLASSES = 10
 
 
@@ -61,5 +61,5 @@ def _lead(counts: SideBySide, hits: int, rival: str) -> str:
 
 
 def unconfirmed_text(names: Sequence[str]) -> str:
-    """Return a sentence on the classes that no owner has given to a photo, or "" if there are none."""
+    """Return a sentence on the classes without any owner's label, or "" if there are none."""
     return f"{UNCONFIRMED}: {listed(names, MOST_NAMED_CLASSES)}." if names else ""
