@@ -32,7 +32,7 @@ from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.row_labels import row_entries
 from fedbus.data.tables.table import Table
-from fedbus.data.wording import OTHER_DATA, printable, short, some_of
+from fedbus.data.wording import OTHER_DATA, Note, printable, short, some_of
 
 _PEEKED_CELLS = 100
 """Cells of a column that are read to find out whether they name files."""
@@ -154,13 +154,17 @@ def table_of(images: Iterable[str], folder: Path) -> Path | None:
     return None
 
 
-def label_tables(folder: Path) -> list[Path]:
+def label_tables(folder: Path, note: Note) -> list[Path]:
     """Return the tables directly in a folder that name images. Those with a model's predictions are left out."""
     found = []
     for path in _likely_label_tables(folder):
-        with suppress(FedbusError, OSError):
-            if _first_named_files(path, folder) and _PREDICTED not in read_table(path).columns:
+        try:
+            if os.path.getsize(path) > _TABLE_BYTES:
+                note(f"{path} is too large to search for labels; if it has them, use it in place of the folder")
+            elif _first_named_files(path, folder) and _PREDICTED not in read_table(path).columns:
                 found.append(path)
+        except (FedbusError, OSError) as error:
+            note(f"cannot read labels from {path}: {error.message if isinstance(error, FedbusError) else error}")
     return found
 
 

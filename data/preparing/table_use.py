@@ -6,7 +6,7 @@ another use.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -31,7 +31,7 @@ TEXT_COLUMN = "text"
 """Name of a column that has texts, however short they are."""
 USER_COLUMN = "user"
 """Name of a column that has the users of labelled texts."""
-TOOL_LABEL = "choice"
+_TOOL_LABEL = "choice"
 """Name of the column in which Label Studio exports the class of an image."""
 
 
@@ -168,6 +168,11 @@ def _user_column(table: Table, options: SourceOptions, note: Note) -> str | None
     return name
 
 
+def named_label(columns: Collection[str]) -> str | None:
+    """Return the column whose name shows that it has the labels of a table's images, if there is one."""
+    return usual_label(columns) or next((name for name in columns if name.lower() == _TOOL_LABEL), None)
+
+
 def _label_of_images(table: Table, options: SourceOptions, images: str, note: Note) -> str | None:
     """Return the label column of a table of images. Images may have no labels, but note which columns may have them."""
     if options.label:
@@ -175,8 +180,8 @@ def _label_of_images(table: Table, options: SourceOptions, images: str, note: No
         return options.label
     contents = Contents(table, Notation())
     others = [name for name in table.columns if name not in (images, options.user, table.user, *options.without)]
-    if TOOL_LABEL in others and not usual_label(others):
-        return TOOL_LABEL
+    if named := named_label(others):
+        return named
     with suppress(QuestionError):
         return find_label(table.source, contents.of(others))
     flags = [name for name in others if is_flag(contents[name])]

@@ -122,7 +122,7 @@ class PhotoListing:
             sources = _images(sources)
         sources = [source for source in sources if not is_table_name(Path(source.name))]
         files = {file.source.name: file for file in self._labelled(SiteSource(self._sorted(sources)))}
-        for table in label_tables(folder):
+        for table in label_tables(folder, _ignore if is_sites_folder else self.note):
             for row in self._rows_beside(table, files):
                 file = files[row.source.name]
                 if row.label is not None or file.label is None:

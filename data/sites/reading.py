@@ -24,13 +24,12 @@ from fedbus.data.preparing.parts import Part
 from fedbus.data.preparing.row_files import read_beside
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.table_images import label_tables
-from fedbus.data.preparing.table_use import TEXT_COLUMN, TOOL_LABEL, find_use
+from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use, named_label
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.preparing.unit_row import without_unit_row
 from fedbus.data.sites.persons import table_of_users
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.column_arrays import object_column
-from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
 
@@ -119,10 +118,10 @@ def _with_label_table(path: Path, parts: list[Part], label: str | None, note: No
     classes = labels_in(photos)
     if len(classes) > 1 and label is None:
         return parts
-    for file in label_tables(path):
+    for file in label_tables(path, note):
         table = read_table(file)
         # A single folder may be a class or an album, so only a clearly named column replaces it.
-        if not classes or (label or usual_label(table.columns) or TOOL_LABEL) in table.columns:
+        if not classes or (label or named_label(table.columns)) in table.columns:
             note(f"{file} chooses the photos and their labels")
             return [table]
     return parts

@@ -245,7 +245,7 @@ def test_a_labelling_tools_table_gives_labels(
         ("photo-0004.png", ""),
         ("gone.png", "red"),
     ]
-    write_table(PHOTOS / "export.csv", rows)
+    write_table(PHOTOS / "export.csv", rows, TOOL_HEADER.title())
     (PHOTOS / "predictions.csv").write_text("file,class,probability\nphoto-0005.png,red,0.9\nphoto-0006.png,red,0.8\n")
     training = site.collect(Path(data)).training
     assert len(training) == count
