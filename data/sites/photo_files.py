@@ -27,7 +27,7 @@ from fedbus.data.sites.source import SiteSource
 from fedbus.data.true_classes import classes_of_folders, listing_of, spelling_hint
 from fedbus.data.wording import Note, counted, listed, number_of, some_of
 
-_SHOWN_FILES = 3
+_SHOWN_FILES = 10
 _HELD_OUT_FOLDER = re.compile(r"^\.\./[^/]*/")
 """How the names of the files of ``--held-out`` begin."""
 _NO_CLASS = "\0"
