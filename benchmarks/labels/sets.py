@@ -25,6 +25,7 @@ _TILES = {
     "MT_Uneven": "uneven tile",
 }
 _SOURCES = ("amazon", "dslr", "webcam")
+_OF_A_DOMAIN = 125
 _FLOWERS = {"roses": "rose", "sunflowers": "sunflower", "tulips": "tulip"}
 
 
@@ -124,6 +125,13 @@ def _cameras(clone: Path) -> tuple[Photos, Photos]:
     by_source = (shuffled(clone.glob(f"{source}/*/*.jpg"), lambda photo: photo.parts[-3]) for source in _SOURCES)
     # The sources differ in size, so they take turns.
     return _halves(dict(chain.from_iterable(zip(*(photos.items() for photos in by_source), strict=False))))
+
+
+def office_domains(clones: Path) -> list[tuple[Photos, Photos]]:
+    """Gong et al. 2012: ten office things from four sources. Return the training and the test photos of each."""
+    clone = FURTHER_SETS["cameras"].clone_in(clones)
+    halves = (_halves(shuffled(clone.glob(f"{domain}/*/*.jpg"), folder_name)) for domain in (*_SOURCES, "Caltech"))
+    return [(_first(train, _OF_A_DOMAIN), _first(test, _OF_A_DOMAIN)) for train, test in halves]
 
 
 SETS = {

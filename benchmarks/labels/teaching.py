@@ -64,15 +64,15 @@ class Training:
     def reviewed_on_page(self, count: int) -> list[int]:
         """Return the photos that a person labels one by one. The next is on the screen before a label has arrived."""
         labelled: list[int] = []
-        shown = self._after([]).order()[:2]
-        for _ in range(count):
+        shown = self.after([]).order()[:2]
+        for _ in range(min(count, len(self.truth))):
             labelled.append(shown[0])
-            shown = self._after(labelled).order(first=shown[1:])[:2]
+            shown = self.after(labelled).order(first=shown[1:])[:2]
         return labelled
 
     def reviewed_in_file(self, count: int) -> list[int]:
         """Return the photos in the first rows of the CSV file."""
-        return self._after([]).order()[:count]
+        return self.after([]).order()[:count]
 
     def first_of_each_class(self, count: int) -> list[int]:
         """Return so many photos of each class, or all that it has."""
@@ -91,7 +91,8 @@ class Training:
         weights[known, self.truth[known]] = 1
         return weights
 
-    def _after(self, known: Sequence[int]) -> Lesson:
+    def after(self, known: Sequence[int]) -> Lesson:
+        """Return the lesson if a person has labelled these photos."""
         return self.teaching.after(self._labels(known))
 
     def _labels(self, known: Sequence[int]) -> dict[int, int]:

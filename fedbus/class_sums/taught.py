@@ -4,7 +4,7 @@ Means of groups blur rare classes, so the head adds the logits of three parts:
 
 - **The teacher** keeps what the groups have lost, as far as the owners' labels leave its guesses standing.
 - **A discriminant analysis** fits the classes to these photos, also without any label.
-- **A ridge regression** of the groups' class shares separates classes that share groups. It takes over from the teacher.
+- **A ridge regression** of the groups' class shares separates classes that share groups, where the teacher fails.
 
 ``python -m benchmarks.labels.sites`` measures the result.
 """
