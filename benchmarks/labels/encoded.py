@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.labeller.siglip import Siglip
 from fedbus.agents.labeller.zero_shot import ZeroShotClassifier
-from fedbus.agents.runtime.engines import shared_features
+from fedbus.agents.runtime.feature_store import shared_features
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.decoding import read_image
