@@ -20,12 +20,13 @@ from rich.table import Table
 from benchmarks.common import write
 from benchmarks.labels.plain_script import PENALTIES
 from benchmarks.labels.sets import FURTHER_SETS, SETS, PhotoSet
-from benchmarks.labels.teaching import Floats, Training, head_of, raw_labels_of
+from benchmarks.labels.teaching import Floats, Training, raw_labels_of
 from benchmarks.scenario.judge import Judge
 from benchmarks.tables import sklearn
 from fedbus.agents.core.learning.class_sums import unit_rows
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
+from fedbus.class_sums.memory import weighted_head
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.decoding import read_image
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
@@ -91,7 +92,7 @@ def measure(photo_set: PhotoSet, clones: Path, backbones: Sequence[str], seeds: 
             script = sklearn("linear_model").RidgeClassifierCV(PENALTIES).fit(units[drawn], guesses[drawn])
             predictions = {"the teacher": guesses[tested], "the script": script.predict(units[tested])}
             for row, weights in rows.items():
-                predictions[row] = (of_all[tested] @ head_of(of_all[drawn], weights).T).argmax(axis=1)
+                predictions[row] = (of_all[tested] @ weighted_head(of_all[drawn], weights).T).argmax(axis=1)
             for row, predicted in predictions.items():
                 figures[name][row].append(100 * np.mean(predicted == truth[tested]))
                 balanced = sklearn("metrics").balanced_accuracy_score(truth[tested], predicted)

@@ -20,10 +20,11 @@ from rich.table import Table
 from benchmarks.common import write
 from benchmarks.labels.encoded import Encoded, encoded
 from benchmarks.labels.sets import SETS, office_domains
-from benchmarks.labels.teaching import Floats, Indices, head_of
+from benchmarks.labels.teaching import Floats, Indices
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.class_sums.groups import new_groups
+from fedbus.class_sums.memory import weighted_head
 from fedbus.class_sums.taught import TaughtSums, taught_head
 from fedbus.tools.sites.photos.sides import number_of_test_photos
 
@@ -52,7 +53,7 @@ class Site:
 
     def local_head(self, labels: int) -> Floats:
         """Return the head that the local job gives it."""
-        return head_of(self._features, self._training.weights(self._reviewed[:labels]))
+        return weighted_head(self._features, self._training.weights(self._reviewed[:labels]))
 
 
 def shared_head(photos: Encoded, sites: Sequence[Site], labels: Sequence[int], group_size: int = MIN_COUNT) -> Floats:
@@ -87,7 +88,7 @@ def heads_of(photos: Encoded, owned: Sequence[Indices]) -> Iterator[tuple[str, F
     yield f"{FEW} labels at half of the sites", shared_head(photos, sites, at_every_second)
     yield f"{FEW} labels each, without groups", shared_head(photos, sites, [FEW] * len(sites), group_size=1)
     pooled = np.concatenate(owned)
-    yield "all true labels, pooled", head_of(photos.features[pooled], np.eye(len(photos.classes))[photos.truth[pooled]])
+    yield "all true labels, pooled"(photos.features[pooled], np.eye(len(photos.classes))[photos.truth[pooled]])
 
 
 def heads_of_many(photos: Encoded, owned: Sequence[Indices]) -> Iterator[tuple[str, Floats]]:

@@ -17,12 +17,10 @@ from fedbus.agents.core.labels.combining import with_answers
 from fedbus.agents.core.labels.labels import RawLabel, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.teaching import Lesson, Teaching
-from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.learning.label_weights import as_matrix, as_weights
 from fedbus.agents.core.schemas.run_config import SIGLIP, LabellingSpec
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.class_sums.memory import HeadMemory
 
 Floats = NDArray[np.float64]
 Indices = NDArray[np.int64]
@@ -37,13 +35,6 @@ def raw_labels_of(images: Sequence[NDArray[np.uint8]], classes: Sequence[str]) -
             return await labeller.raw_labels(images)
 
     return asyncio.run(ask())
-
-
-def head_of(features: Floats, weights: Floats) -> Floats:
-    """Return the head [classes, features] that the server solves from examples with these weights."""
-    shape = HeadShape(weights.shape[1], features.shape[1])
-    memory = HeadMemory.first(shape).with_total(ClassSums.weighted(features, weights, with_gram=True), 1)
-    return memory.model(shape.classes * shape.features, may_have_weights=True).reshape(shape).astype(np.float64)
 
 
 @dataclass(frozen=True)
