@@ -88,7 +88,8 @@ def heads_of(photos: Encoded, owned: Sequence[Indices]) -> Iterator[tuple[str, F
     yield f"{FEW} labels at half of the sites", shared_head(photos, sites, at_every_second)
     yield f"{FEW} labels each, without groups", shared_head(photos, sites, [FEW] * len(sites), group_size=1)
     pooled = np.concatenate(owned)
-    yield "all true labels, pooled"(photos.features[pooled], np.eye(len(photos.classes))[photos.truth[pooled]])
+    true_weights = np.eye(len(photos.classes))[photos.truth[pooled]]
+    yield "all true labels, pooled", weighted_head(photos.features[pooled], true_weights)
 
 
 def heads_of_many(photos: Encoded, owned: Sequence[Indices]) -> Iterator[tuple[str, Floats]]:

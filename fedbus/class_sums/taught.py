@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.algebra import dot, inverse_factor, product, row_sums
+from fedbus.agents.core.learning.algebra import applied, dot, inverse_factor, product, row_sums
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape, ImpossibleSumsError
 from fedbus.agents.core.learning.integer_sums import UNIT, Floats
 from fedbus.class_sums.discriminant import FOR_PROBABILITIES, solve_head
@@ -31,14 +31,16 @@ if TYPE_CHECKING:
 
 LABELS_OF_A_REVIEW = 5
 """A site with fewer labels from a person is *unreviewed*."""
-_UNREVIEWED_WEIGHT = 1 / 8
+_UNREVIEWED_WEIGHT = 1 / 16
 """The weight of such a site's photos. Else the teacher's mistakes there would outvote the other owners' labels."""
 _OF_TEACHER, _OF_DISCRIMINANT, _OF_REGRESSION = 0.7, 0.5, 5.5
 """The factors of the three parts. Together they give about calibrated probabilities."""
 _PENALTY = 0.03
 """That of the ridge regression, for features of length 1."""
-_LEAD_OF_A_CLASS = 3.0
-"""To the teacher, a photo is "everything else" if its best class has a logit so far below the usual one."""
+_IN_PLACE_OF_DISCRIMINANT = 2.0
+"""The regression's further factor if a class is for everything else. That has no centre, as the analysis assumes."""
+_LOGIT_DECIMALS = 3
+"""So few decimals hide the differences between processors in ``interp``."""
 _USUAL_LENGTH = 12.0
 """The length of SigLIP 2's features. Until sums tell it, it scales the probabilities, and changes no class."""
 
@@ -120,11 +122,12 @@ def taught_head(total: TaughtSums | None, teacher: CaptionTeacher, classes: Sequ
     sums = _scaled(total.sums, total.photos / weight)
     standing = total.kept / weight
     reliance = standing * standing
-    head = (
-        _OF_TEACHER * reliance * _teacher_head(teacher, classes, sums)
-        + _OF_DISCRIMINANT * solve_head(sums, total.photos, None, FOR_PROBABILITIES)
-        + _OF_REGRESSION * (1 - reliance) * _regression(sums)
-    )
+    regression = _regression(sums)
+    head = _OF_TEACHER * reliance * _teacher_head(teacher, classes, sums) + _OF_REGRESSION * (1 - reliance) * regression
+    if teacher.has_catch_all:
+        head += _IN_PLACE_OF_DISCRIMINANT * reliance * regression
+    else:
+        head += _OF_DISCRIMINANT * solve_head(sums, total.photos, None, FOR_PROBABILITIES)
     # The three parts take features of length 1.
     return head * total.photos / sums.length
 
@@ -148,19 +151,24 @@ def _regression(sums: ClassSums) -> Floats:
 
 
 def _teacher_head(teacher: CaptionTeacher, classes: Sequence[str], sums: ClassSums | None) -> Floats:
-    """Return the teacher's logits as weights for features of length 1, up to a constant."""
-    shown = [classes.index(name) for name in teacher.classes[: len(teacher.captions)]]
-    captions = teacher.scale * teacher.captions.astype(np.float64)
-    head = np.empty((len(classes), teacher.width))
-    # The teacher's rule for the class for everything else is not linear, so that class gets a substitute.
-    if sums is not None and (photos := math.fsum(sums.counts[shown])):
-        usual_logit = dot(captions, sums.by_class[shown]) / photos
-        centre = row_sums(sums.by_class.T) / math.fsum(sums.counts)
-        # Every photo's product with this is about 1.
-        constant = centre / (dot(centre, centre) or 1)
-        head[:] = (usual_logit - _LEAD_OF_A_CLASS) * constant
-    else:
-        broad = teacher.scale * teacher.broad_captions.astype(np.float64)
-        head[:] = row_sums(broad.T) / max(len(broad), 1)
-    head[shown] = captions
-    return head
+    """Return the teacher's logits as weights for features of length 1, without its bias."""
+    rows = teacher.scale * teacher.captions.astype(np.float64)
+    if teacher.has_catch_all:
+        rows = np.vstack([rows, _everything_else(teacher, sums)])
+    return rows[[teacher.classes.index(name) for name in classes]]
+
+
+def _everything_else(teacher: CaptionTeacher, sums: ClassSums | None) -> Floats:
+    """Return weights that stand in for the teacher's rule for "none of them", which is not linear."""
+    broad = teacher.scale * teacher.broad_captions.astype(np.float64)
+    if not len(broad):
+        return np.zeros(teacher.width)
+    if sums is None:
+        # The broad caption that is most like the classes, such as "fruit" for apples and pears.
+        nearest: Floats = broad[applied(broad, row_sums(teacher.captions.T.astype(np.float64))).argmax()]
+        return nearest
+    centre = row_sums(sums.by_class.T) / math.fsum(sums.counts)
+    usual = np.interp(applied(broad, centre).max() + teacher.bias, *np.transpose(teacher.none_logits))
+    # Every photo's product with this is about 1, so all get the logit of the average photo.
+    constant = centre / (dot(centre, centre) or 1)
+    return (round(float(usual), _LOGIT_DECIMALS) - teacher.bias) * constant

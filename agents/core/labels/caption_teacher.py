@@ -144,6 +144,11 @@ class CaptionTeacher:
         """The number of an image's features."""
         return int(self.captions.shape[1])
 
+    @property
+    def has_catch_all(self) -> bool:
+        """Whether its last class is the one for everything else."""
+        return len(self.classes) > len(self.captions)
+
     def check_fit(self, classes: Sequence[str], width: int) -> None:
         """Raise InvalidTeacherError unless it has these classes, in any order, and takes so many features."""
         if sorted(self.classes) != sorted(classes):
@@ -160,8 +165,7 @@ class CaptionTeacher:
         of_none = np.interp(best_broad, *np.transpose(self.none_logits))
         odds = np.exp(logits - best[:, None])
         odds_of_none = np.exp(of_none - best)
-        has_catch_all = len(self.classes) > len(self.captions)
-        if not has_catch_all:
+        if not self.has_catch_all:
             # Only the best class counts against "none". Many unrelated ones would otherwise add up to a likely one.
             odds_of_none *= odds.sum(axis=1)
         odds = np.column_stack([odds, odds_of_none])
