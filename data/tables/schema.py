@@ -1,7 +1,7 @@
 """The schema of a table: which columns an example has, how their cells become numbers, and what the label is.
 
 `fedbus data prepare` writes the schema of a new dataset. Every other file of the same kind of data is read with it: the
-held-out table, the tables of edge sites, a row that someone types into the dashboard, and the input of the exported
+held-out table, the tables of sites, a row that someone types into the dashboard, and the input of the exported
 model. So equal cells always become equal numbers.
 """
 

@@ -121,6 +121,7 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
         await each.says("heart: the model")
     assert exported(shell.folder / "bern") == exported(shell.folder / "lyon")
     assert "report.html" in exported(shell.folder / "bern")
+    assert "150 predictions" in await site.output("fedbus model predict bern/heart/model bern.csv -o predictions.csv")
 
     await bern.stop()
 
