@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
 import numpy as np
 from numpy.typing import NDArray
@@ -131,7 +131,7 @@ class CaptionTeacher:
             none_logits=self.none_logits,
             min_probability=self.min_probability,
         )
-        tensors = {
+        tensors: dict[str, NDArray[Any]] = {
             "captions": np.ascontiguousarray(self.captions, np.float32),
             "broad_captions": np.ascontiguousarray(self.broad_captions, np.float32),
             "settings": np.frombuffer(settings.model_dump_json().encode(), np.uint8),

@@ -94,6 +94,8 @@ GROUP = fits.CalibrationGroup(outcome=49, rows=results.LARGEST_COUNT, predicted=
 CLASS_INDICES = (class_sums.MAX_LISTED_CLASSES - 1,) * class_sums.MAX_LISTED_CLASSES
 HEAD = dict.fromkeys(("answers", "trusted", "doubted"), results.LARGEST_COUNT) | {"first_removable": 1_000_000}
 FIRST_HEAD = class_sums.FirstHead(**HEAD, classes=results.LARGEST_COUNT, features=results.LARGEST_COUNT)
+ALL_SITES = (NAME,) * events.MAX_SITES
+SIDE_BY_SIDE = {"measure": "agreement"} | dict.fromkeys(("photos", "teacher", "own", "shared"), results.LARGEST_COUNT)
 FIELDS: dict[str, Any] = {
     "fit": fits.FitProgress(
         sums=fits.MAX_SUMS,
@@ -102,7 +104,9 @@ FIELDS: dict[str, Any] = {
         study=fits.StudyEnd(result=REF, whole=REF, analyses=100, refused=100),
     ),
     "sums": fits.MAX_SUMS,
-    "head": class_sums.HeadCounts(**HEAD, unlearned=CLASS_INDICES),
+    "head": class_sums.HeadCounts(**HEAD, unlearned=CLASS_INDICES, unconfirmed=CLASS_INDICES, sites=ALL_SITES),
+    "drops_sums": True,
+    "side_by_side": SIDE_BY_SIDE,
     "while_labelling": True,
     "new_head": True,
     "untrained": True,
@@ -215,7 +219,11 @@ SPECIAL: dict[str, dict[str, Any]] = {
     "round.planned": {"base_model": REF},
     "update.submitted": {"base_model": "f" * 64},
     "model.published": {"model": REF},
-    "model.evaluated": {"model": "f" * 64, "users": (NAME,) * events.MAX_SITES},
+    "model.evaluated": {
+        "model": "f" * 64,
+        "users": ALL_SITES,
+        "side_by_side": (SIDE_BY_SIDE | {"users": ALL_SITES},) * 2,
+    },
     "user.joined": REAL_USER
     | {"classes": CLASS_INDICES}
     | {"attempt": events.MAX_JOINS, "held_out": results.LARGEST_COUNT, "column": TEXT[:200], "doubts": tuple(DOUBTS)}

@@ -177,7 +177,9 @@ def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Adapt the rows to a run at sites. With a quorum below 100 %, a round can excuse an absent site and go on."""
     config = summary.started.config
     quorum = config.quorum
-    if quorum.fraction < 1:
+    if config.rounds_on_request and config.protection:
+        rows["quorum"] = f"at least {config.protection.min_users} sites, and all that are in the newest model"
+    elif quorum.fraction < 1:
         rows["quorum"] = f"{quorum.fraction:.0%}; a site is excused after {quorum.deadline_s:g} s away"
     else:
         rows["quorum"] = f"{quorum.fraction:.0%}, without a deadline"
