@@ -115,8 +115,10 @@ def folder_sources(
     if not folder.is_dir():
         raise PreparationError(f"{folder} is not a folder", hint="use a folder of images")
     hidden: list[Path] = []
+    # `relative_to` would take most of the time.
+    depth = len(folder.parts)
     files = [
-        _File(path.relative_to(folder), path, problem or (_TABLE_PROBLEM if is_table_name(path) else ""))
+        _File(Path(*path.parts[depth:]), path, problem or (_TABLE_PROBLEM if is_table_name(path) else ""))
         for path, problem in files_below(folder, leave_out=leave_out, hidden=hidden.append)
     ]
     if hidden:

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from fedbus.agents.runtime.machine import available_cores
+from fedbus.bus.process.garbage import return_freed_memory
 from fedbus.data.errors import ImageFileError
 from fedbus.data.image_format import GreyRange
 from fedbus.data.images.decoding import GreyLevels, read_image, read_levels, read_shape
@@ -112,6 +113,9 @@ class OnePass:
         finally:
             self._record.add(self._encoder.digest, unsaved, self._grey_range)
         if self._encoded:
+            # The groups and the review need the encoder's memory next.
+            del self._encode
+            return_freed_memory()
             took = time.monotonic() - began
             log.info("the encoder has passed %s in %.1f s", number_of(self._encoded, "new photos"), took)
         return ids
