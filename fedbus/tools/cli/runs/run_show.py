@@ -127,8 +127,6 @@ def _status_rows(summary: ListedRun) -> dict[str, str]:
 def _score_rows(summary: ListedRun) -> dict[str, str]:
     metric = summary.has.worded(summary.has.metric)
     result = summary.result
-    if summary.has.side_by_side:
-        return {"scores": f"beside the teacher and each site's own model: fedbus watch {summary.started.run}"}
     if result is None:
         return {metric.name: "not evaluated yet"}
     score = result.score
