@@ -26,6 +26,8 @@ async def test_each_model_is_a_result_and_the_next_comes_on_request(
     federation = await Federation.of(shell, "bern", "lyon")
     for name, numbers in {"bern": range(36), "lyon": range(36, 72)}.items():
         await federation.join(name, "--data", str(write_photos(shell.folder / f"{name}-photos", numbers)))
+    assert "fedbus-site[photos] @" in await shell.run("site", "invite", "rome", "--photos")
+    await shell.run("site", "revoke", "rome")
     await log_in(laptop, federation, "ada")
     assert "--classes" in await laptop.run("site", "list")
     assert "--classes" in await laptop.run("site", "schema", code=1)

@@ -551,7 +551,7 @@ def at_sites() -> Case:
     return case
 
 
-def side_by_side() -> Case:
+def side_by_side(*, is_cancelled: bool = True) -> Case:
     """Make two models on request, and cancel. Two sites measure accuracy, one agreement, and one has too few photos."""
     case, sites = Case(RunView(RUN)), ("bern", "lyon", "oslo", "porto")
     plain = config(rounds=100, users=4)
@@ -583,8 +583,9 @@ def side_by_side() -> Case:
         empty: dict[str, Any] = {"images": 180, "base": Score(), "updated": Score(), "users": sites[:3]}
         case.add(ModelEvaluated(**model, **empty, side_by_side=pooled_side_by_side(counts)))
         case.look()
-    case.add(RunFinished(run=RUN, status="cancelled", rounds=2))
-    case.look()
+    if is_cancelled:
+        case.add(RunFinished(run=RUN, status="cancelled", rounds=2))
+        case.look()
     return case
 
 

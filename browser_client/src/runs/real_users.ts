@@ -15,6 +15,7 @@ import {
   type UserJoined,
 } from '../schemas/generated/events';
 import { isMoreBetter, valueIn } from './criterion';
+import { newestRound } from './result';
 import { isCounted } from './round_view';
 import { currentRound, roundsDone, type RunView } from './run_view';
 import type { RealUser } from './site_joins';
@@ -63,6 +64,11 @@ export function owedBy(view: RunView, { user, evaluations }: RealUser): 'update'
   const acceptsUpdate = round?.ended_at === null && !round.excluded.has(user);
   const task = acceptsUpdate ? round.tasks.get(user) : undefined;
   if (task !== undefined && !isCounted(task)) return 'update';
+  if (view.has.side_by_side) {
+    // Nothing waits for the scores of the base model. A dropped round has a number, but no model.
+    const newest = newestRound(view);
+    return newest === 0 || evaluations.has(newest) ? null : 'scores';
+  }
   return view.has.study || evaluations.has(roundsDone(view)) ? null : 'scores';
 }
 

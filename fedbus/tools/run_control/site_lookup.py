@@ -87,7 +87,8 @@ def awaited_approvals(states: Sequence[SiteState]) -> Iterator[str]:
 def without_summaries(states: Sequence[SiteState]) -> Iterator[str]:
     """Yield what it means that connected sites offer no summary, if there are any."""
     connected = [state for state in states if state.state == "connected"]
-    if sites := [state.site for state in connected if not (state.summary or state.withheld)]:
+    sites = [state.site for state in connected if not (state.summary or state.withheld)]
+    if sites:
         names = listed(sites, _SHOWN_SITES)
         chosen = "all" if len(sites) == sum(state.state != "revoked" for state in states) else ",".join(sites)
         yield f"no summary comes from {names}, as is usual with unlabelled photos, or with own code that reads the data"

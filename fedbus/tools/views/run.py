@@ -203,7 +203,11 @@ class RunView(RunPhase):
 
     def _owed_by(self, user: RealUserView) -> str:
         """Name the user's missing update, or else its oldest missing scores. Return "" if nothing is missing."""
-        if self.has.evaluations:
+        if self.has.side_by_side:
+            # Nothing waits for the scores of the base model. Once there is a round, its tasks tell who is awaited.
+            is_settled = bool(self.rounds) or bool(user.joined and user.joined.problem in (None, "few_photos"))
+            owed = "" if is_settled else "its consent"
+        elif self.has.evaluations:
             # A site scores every model, beginning with the base model.
             owed = "" if 0 in user.evaluations else f"its scores of {name_of(0)}"
         else:

@@ -153,9 +153,13 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
 function StartButton({ run, round, label }: { run: OpenRun; round: number; label: string }): JSX.Element {
   const { isAllowed, isBusy, response, send } = useCommands(run);
   if (!isAllowed) return <code>fedbus round start {run.playback.run}</code>;
+  // A round can end between the clicks of a double click, so that the second one meets the next round's button.
+  const start = ({ detail: clicks }: MouseEvent): void => {
+    if (clicks < 2) void send('rounds', { round });
+  };
   return (
     <>
-      <button type="button" disabled={isBusy} onClick={() => void send('rounds', { round })}>
+      <button type="button" disabled={isBusy} onClick={start}>
         {label}
       </button>
       {response?.isError && <Problem>{response.text}</Problem>}

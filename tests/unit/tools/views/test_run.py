@@ -11,14 +11,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fedbus.agents.core.client_protocol.runs import Runs
-from fedbus.agents.core.schemas.events import Progress, RoundStarted, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.events import Progress, RoundFailed, RoundStarted, RunFinished, UpdateSubmitted
+from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.tools.cli.shared.listed_runs import update_summaries
 from fedbus.tools.views.round import RoundView
 from fedbus.tools.views.run import LATEST_UPDATES, RunView
 from tests.support.builders import RUN, START, assigned, config, labelled, planned, run_started
 from tests.vectors.run_view_json import round_json, run_json, tasks_json
-from tests.vectors.run_views import storm
+from tests.vectors.run_views import side_by_side, storm
 from tests.vectors.view_case import (
     NATIVE,
     WEB,
@@ -274,3 +275,14 @@ def test_a_view_without_tasks_does_not_grow_with_the_number_of_users() -> None:
 
 def test_a_view_of_events_without_a_start_is_empty(recorded_run: RecordingContent) -> None:
     assert RunView.of(recorded_run.events[1:]) == RunView("")
+
+
+def test_a_run_with_rounds_on_request_is_idle_after_its_scores_or_a_dropped_round() -> None:
+    case = side_by_side(is_cancelled=False)
+    view = case.view
+    assert (view.status, view.is_idle, view.result_round, view.why_no_new_model) == ("waiting", True, 2, "")
+    case.add(RoundStarted(run=view.run, round=3))
+    assert (view.status, view.is_idle) == ("running", False)
+    case.add(RoundFailed(run=view.run, round=3, reason="no helper", code=next(iter(SURVIVED_FAILURES))))
+    assert (view.status, view.is_idle, view.result_round) == ("waiting", True, 2)
+    assert view.why_no_new_model == "round 3 has made no model: no helper"
