@@ -67,7 +67,8 @@ async def test_a_run_of_the_last_release_goes_on_after_the_upgrade(
 
     up = await new.start(shell, "up", "--nats-port", "0", "--port", before.gateway_url.rpartition(":")[2])
     await up.says("Start a run", within_s=120)
-    assert read_connection(shell.folder / ".fedbus").passwords == before.passwords
+    kept = {role: password for role, password in before.passwords.items() if role != "site"}  # That was for edge sites.
+    assert read_connection(shell.folder / ".fedbus").passwords == kept
     old_client.process.send_signal(signal.SIGCONT)
     assert await old_client.ended(within_s=120) == 1
     assert "this client must upgrade fedbus" in old_client.said
