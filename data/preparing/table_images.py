@@ -149,7 +149,7 @@ def table_of(images: Iterable[str], folder: Path) -> Path | None:
     for place in (folder, folder.absolute().parent, *training_folders):
         for path in _likely_label_tables(place):
             with suppress(FedbusError, OSError):
-                if not names.isdisjoint(_first_named_files(path, place)):
+                if not names.isdisjoint(_first_named_files(path, place)) and not _has_predictions(path):
                     return path
     return None
 
@@ -161,11 +161,16 @@ def label_tables(folder: Path, note: Note) -> list[Path]:
         try:
             if os.path.getsize(path) > _TABLE_BYTES:
                 note(f"{path} is too large to search for labels; if it has them, use it in place of the folder")
-            elif _first_named_files(path, folder) and _PREDICTED not in read_table(path).columns:
+            elif _first_named_files(path, folder) and not _has_predictions(path):
                 found.append(path)
         except (FedbusError, OSError) as error:
             note(f"cannot read labels from {path}: {error.message if isinstance(error, FedbusError) else error}")
     return found
+
+
+def _has_predictions(table: Path) -> bool:
+    """Return whether a table has a model's answers, as `fedbus model predict` writes them. These are no labels."""
+    return os.path.getsize(table) <= _TABLE_BYTES and _PREDICTED in read_table(table).columns
 
 
 def _likely_label_tables(folder: Path) -> list[Path]:
