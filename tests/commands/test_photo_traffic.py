@@ -111,8 +111,11 @@ def checked_updates(traffic: Traffic) -> Iterator[TaughtSums]:
             assert fields["examples"] == fields["trained_images"] == taught.photos
             assert (fields["predictions"], fields["mismatched_images"]) == ([], 0)
             yield taught
+        elif frame.opcode is Opcode.CLOSE:
+            # After its code, it may repeat the gateway's reason.
+            assert data[2:] in (b"", b"goodbye")
         else:
-            # A ping or a pong has four random bytes, and a close its code.
+            # A ping or a pong has four random bytes.
             assert len(data) <= 4
 
 
