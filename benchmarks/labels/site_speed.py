@@ -116,7 +116,7 @@ def report_time(clones: Path, further: int) -> float:
 
 def report_size(clones: Path, count: int, small_site_gb: float) -> None:
     """Report the memory and the later round of a large site."""
-    jobs = []
+    jobs: list[Job] = []
     for name, trained in (("small", FEW), ("large", count)):
         folder = Path(name, "photos")
         folder.mkdir(parents=True)

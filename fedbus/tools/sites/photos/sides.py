@@ -56,7 +56,7 @@ def new_sides(photos: Sequence[Candidate], known: Mapping[str, bool], secret: by
     units = defaultdict(list)
     for photo in photos:
         units[(photo.person,) if are_persons_whole and photo.person else photo.id].append(photo)
-    sides = {}
+    sides: dict[str, bool] = {}
     free = []
     for unit in units.values():
         earlier = {known[photo.id] for photo in unit if photo.id in known}
