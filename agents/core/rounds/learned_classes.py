@@ -143,10 +143,11 @@ class LearnedClasses:
         else:
             cause = "all updates were empty"
         if self._at_sites:
-            advice = (
-                "a site trains only on classes that have --min-count training examples, so the sites must add "
-                "examples, or join with a lower --min-count"
-            )
+            enough = "classes that have --min-count training examples"
+            if self._started.config.has_class_sums:
+                # The events do not say whether the examples are photos.
+                enough = "groups of --min-count different photos, or on classes that have so many texts"
+            advice = f"a site trains only on {enough}, so the sites must add examples, or join with a lower --min-count"
         elif learned:
             advice = "give the users labelled examples of at least two classes"
         else:

@@ -133,14 +133,14 @@ class DispatcherReplay:
             # Planning failed because of an object in the store. The events do not show that.
             return RoundFailed(run=expected.run, round=expected.round, reason=data.reason)
         if isinstance(expected, RoundFailed) and isinstance(data, RoundFailed):
-            # Versions of fedbus differ in the advice that follows a semicolon.
-            has_same_cause = expected.reason.partition(";")[0] == data.reason.partition(";")[0]
-            return expected.model_copy(update={"reason": data.reason}) if has_same_cause else expected
+            return _with_recorded_advice(expected, data)
         if isinstance(expected, RoundPlanned) and isinstance(data, RoundPlanned):
             self._check_spec(data, stored.sequence, outcome)
             expected = earlier_rules.without_later_bound(expected, data)
             # The deadline depends on the dispatcher's clock.
             return expected.model_copy(update={"spec": data.spec, "deadline": data.deadline})
+        if isinstance(expected, RunFinished) and isinstance(data, RunFinished) and expected.has_learned_nothing:
+            expected = _with_recorded_advice(expected, data)
         if isinstance(data, RunFinished):
             return earlier_rules.end_despite_absent_sites(self.state, data) or expected
         return expected
@@ -159,6 +159,12 @@ class DispatcherReplay:
         if spec is not None:
             expected = earlier_rules.with_recorded_optimizer(expected, spec)
         outcome.compare(sequence, "dispatcher", f"the spec of round {planned.round}", spec, expected)
+
+
+def _with_recorded_advice[Failure: (RoundFailed, RunFinished)](expected: Failure, recorded: Failure) -> Failure:
+    """Take the recorded reason if it has the same cause. Versions of fedbus differ in the advice after a semicolon."""
+    has_same_cause = expected.reason.partition(";")[0] == recorded.reason.partition(";")[0]
+    return expected.model_copy(update={"reason": recorded.reason}) if has_same_cause else expected
 
 
 def _is_foreign_command(stored: Stored) -> bool:

@@ -1,7 +1,7 @@
-"""Recognise copies of a photo by its *sketch*: the pattern of light and dark in 16 × 16 pixels.
+"""Recognise copies of a photo by its *sketch*: 32 × 32 grey pixels, which a copy must have everywhere.
 
-Features cannot do that. With SigLIP 2, a resized copy is farther from its photo than many other photos are. Sketches
-also stay the same with another encoder.
+Features cannot do that. With SigLIP 2, a resized copy is farther from its photo than many other photos are. Nor can
+likeness as a whole, because all photos of a fixed camera are alike. Sketches also stay the same with another encoder.
 """
 
 from __future__ import annotations
@@ -14,45 +14,52 @@ from PIL import Image
 
 from fedbus.class_sums.groups import Indices
 
-Sketches = NDArray[np.float16]
-_SIDE = 16
+Sketches = NDArray[np.uint8]
+_SIDE = 32
 SKETCH_SIZE = _SIDE * _SIDE
-_COPY_DISTANCE = 0.15
-"""Resizing and saving again move a sketch by up to 0.05, and a shift of the camera by 1 % moves it by about 0.09. Of
-1,200 different photos of plain steel, 1.4 % have a neighbour within this distance."""
-_COPY_COSINE = 1 - _COPY_DISTANCE**2 / 2
-_FLAT = 1e-2
-"""A pattern of less than this length, in levels of 255, comes from rounding."""
+_LARGEST_DIFFERENCE = 3
+"""Limit for any one pixel of a copy, in levels of 255. Saving a photo again changes a pixel by about 2. Of 200 equal
+bottles under a fixed camera, the closest two differ by 9. A missed copy is the smaller harm, as its features differ."""
 _AT_ONCE = 256
 
 
 def sketch_of(picture: Image.Image) -> Sketches:
-    """Return a vector of length 1. A picture of a single colour gives zeros, and so is no copy of any other."""
-    grey = picture.convert("F").resize((_SIDE, _SIDE), Image.Resampling.BILINEAR)
-    pattern = np.array(grey, np.float64).ravel()
-    pattern -= pattern.mean()
-    length = float(np.linalg.norm(pattern))
-    return (pattern / length if length > _FLAT else 0 * pattern).astype(np.float16)
+    """Return the pixels, row by row."""
+    return np.array(picture.convert("L").resize((_SIDE, _SIDE), Image.Resampling.BILINEAR)).ravel()
 
 
 def stacked(sketches: Iterable[Sketches]) -> Sketches:
     """Return the sketches as one array, [photos, values]."""
-    return np.array([*sketches], np.float16).reshape(-1, SKETCH_SIZE)
+    return np.array([*sketches], np.uint8).reshape(-1, SKETCH_SIZE)
 
 
 def originals_of(known: Sketches, new: Sketches, check: Callable[[], None]) -> Indices:
     """Return for each new sketch the earlier one that it copies, or itself, as an index into ``[*known, *new]``.
 
+    Only the nearest original is compared pixel by pixel, so it takes no longer if all photos are alike.
     A copy is nobody's original. Otherwise, a slow video would be a single photo.
     """
-    sketches = np.concatenate([known, new], dtype=np.float32)
+    if not len(new):
+        return np.empty(0, np.intp)
+    sketches = np.concatenate([known, new])
+    coarse = _coarse(sketches)
+    half_squares = np.einsum("ij,ij->i", coarse, coarse) / 2
     originals = np.arange(len(sketches))
-    for start in range(len(known), len(sketches), _AT_ONCE):
+    for start in range(max(len(known), 1), len(sketches), _AT_ONCE):
         check()
         end = start + _AT_ONCE
-        for index, cosines in enumerate(sketches[start:end] @ sketches[:end].T, start):
-            near = np.flatnonzero(cosines[:index] >= _COPY_COSINE)
-            near = near[originals[near] == near]
-            if len(near):
-                originals[index] = near[cosines[near].argmax()]
+        for index, products in enumerate(coarse[start:end] @ coarse[:end].T, start):
+            # This difference grows with the distance.
+            nearest = (half_squares[:index] - products[:index]).argmin()
+            if np.abs(sketches[index].astype(np.int16) - sketches[nearest]).max() <= _LARGEST_DIFFERENCE:
+                originals[index] = nearest
+                half_squares[index] = np.inf
     return originals[len(known) :]
+
+
+def _coarse(sketches: Sketches) -> NDArray[np.float32]:
+    """Return the sums of 2 × 2 pixels, for a quicker search. They are centred, so that float32 is precise enough."""
+    half = _SIDE // 2
+    sums: NDArray[np.float32] = sketches.reshape(-1, half, 2, half, 2).sum(axis=(2, 4), dtype=np.float32)
+    sums -= sums.mean(axis=0)
+    return sums.reshape(len(sketches), -1)

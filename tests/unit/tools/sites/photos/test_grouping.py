@@ -27,9 +27,8 @@ def scene_of(photo: int | str) -> int:
 
 @cache
 def sketch(photo: str) -> np.ndarray:
-    noise = np.random.default_rng([*photo.encode()]).normal(0, 0.03, SKETCH_SIZE)
-    pattern = np.random.default_rng(scene_of(photo)).normal(size=SKETCH_SIZE) + noise
-    return (pattern / np.linalg.norm(pattern)).astype(np.float16)
+    noise = np.random.default_rng([*photo.encode()]).integers(3, size=SKETCH_SIZE)
+    return (np.random.default_rng(scene_of(photo)).integers(250, size=SKETCH_SIZE) + noise).astype(np.uint8)
 
 
 class Site:
@@ -198,20 +197,44 @@ def test_a_group_is_withheld_once_its_photos_turn_out_to_show_few_persons() -> N
     assert site.send(range(10), persons=Persons(np.arange(10) % 8)).sent == []
 
 
+def saved(picture: Image.Image, kind: str, quality: int) -> Image.Image:
+    file = io.BytesIO()
+    picture.save(file, kind, quality=quality)
+    return Image.open(file)
+
+
 def test_sketches_recognise_resized_photos_but_not_other_plain_surfaces() -> None:
     def surface(seed: int) -> Image.Image:
         grain = np.random.default_rng(seed).integers(60, 200, (120, 160, 3), np.uint8)
         return Image.fromarray(grain).filter(ImageFilter.GaussianBlur(2))
 
-    file = io.BytesIO()
-    surface(1).resize((80, 60)).save(file, "JPEG", quality=85)
+    smaller = saved(surface(1).resize((80, 60)), "JPEG", 85)
     white, black = (Image.new("L", (9, 9), colour) for colour in ("white", "black"))
-    known, new = ([surface(0), surface(1)], [Image.open(file), surface(2), surface(2).convert("L"), white, black])
+    known, new = ([surface(0), surface(1)], [smaller, surface(2), surface(2).convert("L"), white, black])
     originals = originals_of(stacked(map(sketch_of, known)), stacked(map(sketch_of, new)), lambda: None)
     assert originals.tolist() == [1, 3, 3, 5, 6]
 
 
+def part(number: int) -> Image.Image:
+    """Return an equal part under a fixed camera. Only a dent of 6 × 6 pixels and the sensor's noise are its own."""
+    radii = np.hypot(*np.mgrid[-112:112, -112:112])
+    pixels = np.where(radii < 100, 150 + 40 * np.cos(radii / 5), 20)
+    top, left = (50 + 12 * place for place in divmod(number, 10))
+    pixels[top : top + 6, left : left + 6] -= 30
+    return Image.fromarray((pixels + np.random.default_rng(number).normal(0, 2, pixels.shape)).astype(np.uint8))
+
+
+def test_photos_of_a_fixed_camera_fill_groups_and_their_copies_do_not() -> None:
+    parts = [*map(part, range(100))]
+    copies = [saved(parts[7], "JPEG", 60), saved(parts[8], "WEBP", 90), parts[9].resize((150, 150)).convert("RGB")]
+    sketches = stacked(map(sketch_of, [*parts, *copies]))
+    assert originals_of(stacked([]), sketches, lambda: None).tolist() == [*range(100), 7, 8, 9]
+
+    ids = [f"{number:03}" for number in range(103)]
+    grouping = grouping_of([], PresentPhotos(ids, "first", FEATURES[:103], np.ones((103, 1)), sketches.__getitem__), 10)
+    assert (sum(group.size for group in grouping.kept), grouping.copies, grouping.waiting) == (100, 3, 0)
+
+
 def test_a_slow_video_is_not_one_photo() -> None:
-    angles = np.arange(600) * 0.0025 * np.pi
-    frames = np.outer(np.cos(angles), np.eye(SKETCH_SIZE)[0]) + np.outer(np.sin(angles), np.eye(SKETCH_SIZE)[1])
-    assert 28 <= len({*originals_of(stacked([]), stacked(frames), lambda: None)}) <= 32
+    frames = stacked(np.full(SKETCH_SIZE, frame // 3) for frame in range(600))
+    assert {*originals_of(stacked([]), frames, lambda: None)} == {*range(0, 600, 12)}

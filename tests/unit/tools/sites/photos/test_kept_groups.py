@@ -177,8 +177,9 @@ def test_a_rare_class_is_learned_and_scored(rehearsal: Rehearsal) -> None:
 
 def test_a_site_with_few_photos_or_only_copies_sends_zeros(rehearsal: Rehearsal) -> None:
     (original,) = write_photos(rehearsal.folder / "lyon", [0], in_class_folders=True).glob("*/*")
-    for level in range(1, 40):
-        Image.fromarray(photo(0) // 2 + level).save(original.with_stem(f"burst-{level}"))
+    for number in range(1, 40):
+        rounding = np.random.default_rng(number).integers(2, size=photo(0).shape, dtype=np.uint8)
+        Image.fromarray(photo(0) ^ rounding).save(original.with_stem(f"copy-{number}"))
     events = rehearsal.run(oslo=USUAL[:30], bern=USUAL[100:109], lyon=[])
     assert {site: sums.values().any() for site, sums in rehearsal.sums.items()} == {"oslo": 1, "bern": 0, "lyon": 0}
     empty = {event.user for event in events if isinstance(event, UserJoined) and "no_full_class" in event.doubts}
@@ -186,7 +187,7 @@ def test_a_site_with_few_photos_or_only_copies_sends_zeros(rehearsal: Rehearsal)
 
 
 def test_a_run_that_learns_nothing_fails(rehearsal: Rehearsal) -> None:
-    with pytest.raises(FedbusError, match="min-count"):
+    with pytest.raises(FedbusError, match="groups of --min-count different photos"):
         rehearsal.run(oslo=USUAL[:9], bern=USUAL[9:18])
 
 
@@ -211,8 +212,8 @@ def test_runs_with_and_without_a_teacher_share_their_groups(taught_run: SiteRun,
     data = write_photos(tmp_path / "photos", range(40), in_class_folders=True)
     files = sorted(data.glob("*/*"))
     for number, file in enumerate(files):
-        # The usual photos are noise of single pixels, which resizing would not keep.
-        blocks = np.random.default_rng(number).integers(256, size=(4, 4, 3), dtype=np.uint8)
+        # The usual photos are noise of single pixels, which neither resizing nor the tiny thumbnails would keep.
+        blocks = np.random.default_rng(number).integers(90, 170, size=(2, 2), dtype=np.uint8)
         Image.fromarray(blocks).resize((128, 96)).save(file)
     setup = SiteSetup(data, held_out=write_photos(tmp_path / "test", range(40, 46), in_class_folders=True))
     labelled = HeadLearner(setup, taught_run).train(NO_DELTA, task(sums=SHAPE.sums(with_gram=True)))
