@@ -21,6 +21,9 @@ _TURNED_PROBES = _PROBES // 5
 """Most held-out images that are also compared in five other orientations. A fifth of them doubles the check's time."""
 _COPY_CORRELATION = 0.995
 """Correlation of the pixels of an image with those of its compressed or resized copy."""
+_RIVALS = 50
+_RIVAL_FACTOR = 10
+"""A typical training image must lack this many times more correlation. All photos of a fixed camera are alike."""
 _MIN_SHARE = 0.1
 """Share of copies that is reported. It is higher than for exact copies, because different images can look alike."""
 _MIN_EDITED = 2
@@ -40,7 +43,7 @@ def find_edited_copies(survey: Survey) -> Iterator[Finding]:
     training_part = survey.parts[0]
     training = _TrainingImages(training_part.values)
     twins = training.most_similar(probes)
-    is_copy = _look_the_same(probes, twins)
+    is_copy = training.look_the_same(probes, twins)
     is_edited = is_copy & (probes != twins).any(axis=(1, 2, 3))
 
     is_turned = training.contain_turned(probes[:_TURNED_PROBES]) & ~is_copy[:_TURNED_PROBES]
@@ -62,6 +65,7 @@ class _TrainingImages:
     def __init__(self, images: _Images) -> None:
         self._images = images
         self._sketches = _unit_vectors(sketch_of(images)).T
+        self._rivals = _unit_vectors(images[np.linspace(0, len(images) - 1, _RIVALS, dtype=int)]).T
 
     def most_similar(self, images: _Images) -> _Images:
         """Return the most similar training image for each image."""
@@ -76,14 +80,15 @@ class _TrainingImages:
         for view in mirrored + turned:
             # Quarter turns keep the shape only of square images.
             if view.shape == images.shape:
-                is_found |= _look_the_same(view, self.most_similar(view))
+                is_found |= self.look_the_same(view, self.most_similar(view))
         return is_found
 
-
-def _look_the_same(images: _Images, twins: _Images) -> Mask:
-    """Return for each image whether all its pixels correlate almost perfectly with the twin at the same index."""
-    correlations = (_unit_vectors(images) * _unit_vectors(twins)).sum(axis=1)
-    return np.asarray(correlations > _COPY_CORRELATION)
+    def look_the_same(self, images: _Images, twins: _Images) -> Mask:
+        """Return for each image whether it correlates almost perfectly with its twin, and far less with others."""
+        vectors = _unit_vectors(images)
+        correlations = (vectors * _unit_vectors(twins)).sum(axis=1)
+        typical = np.median(vectors @ self._rivals, axis=1)
+        return np.asarray((correlations > _COPY_CORRELATION) & (_RIVAL_FACTOR * (1 - correlations) < 1 - typical))
 
 
 def _unit_vectors(images: _Images) -> NDArray[np.float32]:

@@ -578,6 +578,18 @@ def test_turned_copies_of_photos(r):
     assert findings("scans", "--without 'turned*'") == ()
 
 
+def test_equal_parts_under_a_fixed_camera_are_no_copies():
+    part = 100 + 90 * np.cos(np.hypot(*np.mgrid[-12:20, -18:14]) / 2)
+    for at in range(120):
+        folder = Path("parts", "ab"[at % 2])
+        folder.mkdir(parents=True, exist_ok=True)
+        dented = part.copy()
+        top, left = (2 * place for place in divmod(at, 16))
+        dented[top : top + 2, left : left + 2] += 60
+        Image.fromarray(dented.astype(np.uint8)).save(folder / f"{at}.png")
+    assert [it.evidence for it in findings("parts") if it.kind == "copies"] == []
+
+
 def test_series_of_several_places_are_divided_by_date(r):
     a, b = r.normal(size=(2, N)).cumsum(axis=1)
     days = np.tile(pd.date_range("2020-01-01", periods=N // 6), 6)
