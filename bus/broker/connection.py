@@ -323,6 +323,11 @@ class BrokerConnection:
         except nats.js.errors.NotFoundError:
             return None
 
+    async def delete_consumer(self, stream: str, consumer: str) -> None:
+        """Delete a consumer, if it exists."""
+        with contextlib.suppress(nats.js.errors.NotFoundError):
+            await self.persist(lambda: self.js.delete_consumer(stream, consumer))
+
     async def outlast_former_leader(self, stream: str) -> None:
         """Wait until only the current leader of a stream can answer. Call this before you take a message for lost.
 

@@ -30,7 +30,7 @@ The files by subject:
 - Changed data: ``data_watch.py``, ``released_data.py``, ``released_subsets.py``.
 - Computing: ``participant.py``, ``learner.py``, ``opening.py``, the three ``*_learner.py``, ``fits/`` and ``studies/``.
 - Results: ``run_end.py``, ``export.py``, ``score_lines.py``, and ``model_folder.py`` for a run that stays open.
-- Photos that a teacher labels: ``photos/``. Open ``following.py`` there first.
+- Photos that a teacher labels: ``photo_follower.py`` and ``photos/``.
 - Noise: ``budget.py`` and ``private/``.
 - Simulated sites: ``rehearsal.py``.
 """

@@ -8,7 +8,7 @@
 4. Score each model that the run publishes. Meanwhile, the site's WebSocket client calls ``train`` for each task.
 5. Export the last and the best model.
 
-If a teacher labels the site's photos, steps 3 and 5 recur for as long as the run is open: see ``photos/following.py``.
+If a teacher labels the site's photos, steps 3 and 5 recur for as long as the run is open: see ``photo_follower.py``.
 
 After a pause or a rewind, the caller starts over with a new ``FollowedRun``.
 """
@@ -63,7 +63,7 @@ from fedbus.tools.sites.study_book import INEXACT, OPEN
 from fedbus.tools.sites.study_request import run_request
 
 if TYPE_CHECKING:
-    from fedbus.tools.sites.photos.following import PhotoFollower
+    from fedbus.tools.sites.photo_follower import PhotoFollower
 
 WORK = ".work-"
 """Start of the name of a run's private folder. It exists from the site's consent until the model is exported."""
@@ -237,7 +237,7 @@ class FollowedRun:
         """Go through steps 3 to 5 side by side, with the photos and labels that the site has at each moment."""
         participant = self._participant = await self._worker.do("reading the study", partial(self._open, run))
         # Imported here, because a site with tables lacks the packages. ``_open`` has checked them.
-        from fedbus.tools.sites.photos.following import PhotoFollower
+        from fedbus.tools.sites.photo_follower import PhotoFollower
 
         await self._describe(participant)
         self._photos = PhotoFollower(self._site, self.feed, self._worker, participant, consent, models, self._send)

@@ -1,6 +1,6 @@
 """A site in a run in which a teacher labels its photos. Open ``learner.py`` first, which joins the parts.
 
-- The run: ``following.py``, ``participant.py``, ``screen.py``.
+- The run: ``participant.py``, ``screen.py``.
 - The photos: ``collection.py``, with ``one_pass.py``, ``run_encoder.py``, ``sides.py`` and ``record.py``.
 - Before any run: ``unlabelled.py``, ``overview.py``.
 - The operator's labels: ``review.py``, ``review_page.py``.

@@ -33,6 +33,8 @@ from fedbus.tools.sites.photos.run_encoder import Encode, RunEncoder
 
 SAVE_EVERY_S = 2.0
 """The most work that a crash loses."""
+_FEWEST_FOR_A_SPEED = 8
+"""The first photos also wait for the encoder to warm up."""
 _FIRST_REPORT_S = 5.0
 _REPORT_EVERY_S = 60.0
 """The interval between two lines on the progress doubles up to this."""
@@ -212,7 +214,7 @@ class _Progress:
     def report(self, done: int) -> None:
         """Log a line if one is due."""
         elapsed_s = time.monotonic() - self._began
-        if elapsed_s < self._due_s or done <= self._first:
+        if elapsed_s < self._due_s or done < self._first + _FEWEST_FOR_A_SPEED:
             return
         self._due_s = elapsed_s + min(elapsed_s, _REPORT_EVERY_S)
         left_s = elapsed_s * (self._total - done) / (done - self._first)

@@ -66,7 +66,7 @@ async def _serve(file: Path) -> None:
         # Other accounts can read the journal, and the address lets them see the photos.
         place = f"the address that this command prints: {labels.review_command}" if _logs_to_journal() else address
         while True:
-            log.info("%s: label about twenty photos, which the next round uses, at %s", run, place)
+            log.info("%s: label ten to twenty photos, which the next round uses, at %s", run, place)
             log.info("%s: or label them in a spreadsheet: %s", run, file)
             log.info("to open the page on another computer, run there: ssh -L %s:127.0.0.1:%s THIS_MACHINE", port, port)
             run = await run_after(run)

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import logging
-from functools import partial
 from itertools import product
 
-from nats.js.errors import NotFoundError
 from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.events import RunStarted
@@ -37,10 +34,8 @@ async def end_edge_runs(bus: Bus) -> None:
         if edges and await end_of(bus, started.run) is None:
             await cancel_run(bus, started.run, REASON)
             log.warning("cancelled the run %s: %s", started.run, REASON)
-    link = bus.connection
     for stream, role, edge in product((EVENT_STREAM, DLQ_STREAM), ("labeller", "gateway"), all_edges):
-        with contextlib.suppress(NotFoundError):
-            await link.persist(partial(link.js.delete_consumer, stream, f"{role}-{edge}"))
+        await bus.connection.delete_consumer(stream, f"{role}-{edge}")
 
 
 async def _edges_of(bus: Bus, started: RunStarted) -> set[str]:

@@ -24,9 +24,9 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.class_sums.taught import TaughtSums
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.tools.sites import photo_follower
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.opening import open_learner
-from fedbus.tools.sites.photos import following
 from fedbus.tools.sites.photos.review_page import list_file
 from tests.conftest import wait_for
 from tests.support.builders import RUN, START, config, ref_of, run_started
@@ -101,7 +101,7 @@ def logged(caplog: pytest.LogCaptureFixture, text: str) -> Callable[[], bool]:
 
 
 async def test_a_task_does_not_wait_for_a_long_pass(bern: PhotoSite, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(following, "TASK_WAITS_S", 0.01)
+    monkeypatch.setattr(photo_follower, "TASK_WAITS_S", 0.01)
     bern.is_online.clear()
     task = bern.assign(1)
     async with bern.following():
@@ -157,7 +157,7 @@ async def test_an_edited_model_stays_and_the_site_goes_on(
 async def test_labels_of_test_photos_give_the_accuracy_without_a_message(
     bern: PhotoSite, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(following, "LABELS_SETTLE_S", 0.0)
+    monkeypatch.setattr(photo_follower, "LABELS_SETTLE_S", 0.0)
     write_photos(tmp_path / "photos", range(24, 120))
     async with bern.following():
         bern.publish_model(1)
