@@ -131,7 +131,9 @@ class PhotoFollower:
 
     async def _read_photos(self) -> None:
         is_first = self._changes is None
-        is_for_task = self._wanted.is_set()
+        newest = self._feed.newest_model
+        # A task that has gone back comes again as soon as the site is ready, and asks for no further reading.
+        is_for_task = self._wanted.is_set() or self._wanted_round > (newest.round if newest else 0)
         has_changed = self._changes != self._site.data.changes
         self._changes = self._site.data.changes
         self._read.clear()

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from PIL import Image
 
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
@@ -30,7 +31,7 @@ from fedbus.tools.sites.opening import open_learner
 from fedbus.tools.sites.photos.review_page import list_file
 from tests.conftest import wait_for
 from tests.support.builders import RUN, START, config, ref_of, run_started
-from tests.support.photo_sites import CLASSES, label_in_csv, rows_of, write_photos
+from tests.support.photo_sites import CLASSES, label_in_csv, photo, rows_of, write_photos
 from tests.support.tiny_siglip import WIDTH
 from tests.unit.tools.sites.photos.test_collection import teacher
 from tests.unit.tools.sites.test_followed_run import Site, model_of
@@ -168,3 +169,26 @@ async def test_labels_of_test_photos_give_the_accuracy_without_a_message(
         await wait_for(lambda: accuracy in (tmp_path / RUN / "model/README.md").read_text())
     assert f"round 1 at this site: {accuracy}" in caplog.text
     assert bern.sent == ["joined", 0, 1]
+
+
+async def test_added_photos_that_fill_no_group_do_not_end_the_run_for_the_site(
+    bern: PhotoSite, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    photos = tmp_path / "photos"
+    for file in sorted(photos.iterdir())[8:]:
+        file.unlink()
+    task = bern.assign(1)
+    async with bern.following():
+        with pytest.raises(ProtectionRefusedError, match="too few photos"):
+            await bern.sums_for(task)
+        for number in range(4):
+            near_copy = photo(number).copy()
+            near_copy[0, 0] ^= 1
+            Image.fromarray(near_copy).save(photos / f"copy-{number}.png")
+        bern.data.changes += 1
+        await wait_for(lambda: "from its 12 training photos" in caplog.text or bern.run.takes_part)
+        assert not bern.run.takes_part
+        write_photos(photos, range(8, 12))
+        bern.data.changes += 1
+        await wait_for(lambda: bern.run.takes_part)
+        assert (await bern.sums_for(task)).photos == 16
