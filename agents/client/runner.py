@@ -286,7 +286,9 @@ class Client:
                 log.info("task revoked: %s", message.reason)
                 self._drop(message.lease)
             case ErrorMessage():
-                log.warning("the gateway refused a message: %s (%s)", message.message, message.code)
+                # A message can cross the end of its task, as when a round goes on without a site. That is no fault.
+                level = logging.DEBUG if message.code == "unknown_lease" else logging.WARNING
+                log.log(level, "the gateway refused a message: %s (%s)", message.message, message.code)
                 self._uploader.receive_error(message)
             case _:
                 # Other messages, such as the reply to a ping, only show that the connection is alive.

@@ -10,7 +10,7 @@ from websockets.asyncio.server import ServerConnection, serve
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Progress
 from fedbus.agents.core.client_protocol.frames import parse_whole
-from fedbus.agents.core.client_protocol.messages import Assignment, UploadRejected, Welcome
+from fedbus.agents.core.client_protocol.messages import Assignment, ErrorMessage, UploadRejected, Welcome
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
@@ -60,3 +60,19 @@ async def test_only_a_rejected_update_is_logged_as_a_warning(
     records = [record for record in caplog.records if "u0" in record.getMessage()]
     assert [record.levelno for record in records] == [level]
     assert client.accepted == 0
+
+
+async def test_a_message_that_crosses_the_end_of_its_task_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+    async def gateway(socket: ServerConnection) -> None:
+        await socket.recv()
+        await socket.send(Welcome(heartbeat_s=5, lease_s=5).model_dump_json())
+        for code in ("unknown_lease", "too_many"):
+            await socket.send(ErrorMessage(code=code, message="refused").model_dump_json())
+        await socket.wait_closed()
+
+    caplog.set_level(logging.INFO)
+    async with serve(gateway, "127.0.0.1", 0) as server:
+        port = next(iter(server.sockets)).getsockname()[1]
+        async with background(Client(Address(f"http://127.0.0.1:{port}"), "native", ImmediateTrainer()).run()):
+            await wait_for(lambda: "too_many" in caplog.text)
+    assert "unknown_lease" not in caplog.text
