@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from typing import Literal
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
@@ -83,9 +84,10 @@ def build_report(
     own_accuracy = view.own_accuracy
     by_class = details if view.has.classes else None
     steps = None if config.learning.has_own_training else config.steps
+    open_status: Literal["waiting", "running"] = "waiting" if view.is_between_rounds else "running"
     return RunReport(
         run=view.run,
-        status=finished.status if finished else "running",
+        status=finished.status if finished else open_status,
         reason=finished.reason if finished else "",
         warnings=run_doubts(view, details),
         agreement=agreement_of(view),

@@ -220,7 +220,7 @@ class RunReport(Frozen):
     """
 
     run: str
-    status: Literal["running", "completed", "failed", "cancelled"]
+    status: Literal["running", "waiting", "completed", "failed", "cancelled"]
     reason: str = ""
     warnings: tuple[str, ...] = optional((), "what limits the model, such as its labeller, and findings of the data")
     agreement: Agreement | None = optional(None, "only in completed runs with a labeller and no stop rule: the result")

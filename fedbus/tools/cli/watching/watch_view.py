@@ -97,7 +97,11 @@ class RunPicture:
             # A study has no scores to list, and the head names the sites that it waits for.
             return frame(console, options, self.height, head, [latest])
         if self.view.has.named_users:
-            return frame(console, options, self.height, head, [*site_listings(self.view), latest])
+            rounds, sites = site_listings(self.view)
+            # Below this last frame, ``fedbus watch`` prints the sites' scores with their notes in full.
+            is_repeated = self.view.has.side_by_side and (self.view.finished or self.view.is_idle)
+            listings = [rounds, latest] if is_repeated else [rounds, sites, latest]
+            return frame(console, options, self.height, head, listings)
         rounds = rounds_listing(self.view)
         # The table about the clients' work goes below that of the rounds, or with the events into a right column.
         work = work_listing(self.view)

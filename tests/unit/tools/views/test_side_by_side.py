@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from fedbus.agents.core.client_protocol.rights import is_unpooled
-from fedbus.agents.core.schemas.events import EvaluationFailed, SiteEvaluation
+from fedbus.agents.core.schemas.events import EvaluationFailed, RoundStarted, SiteEvaluation
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.bus.memory.objects import MemoryObjects
@@ -13,7 +13,8 @@ from fedbus.tools.analysis.report.real_text import absences, sites_table
 from fedbus.tools.analysis.tables import round_rows, table_of
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.exports.tracked_values import round_metrics
-from tests.support.builders import Stream
+from tests.support.builders import RUN, Stream
+from tests.unit.tools.cli.watching.test_watch_view import drawn
 from tests.vectors.run_views import side_by_side
 
 
@@ -91,3 +92,12 @@ def test_tables_and_trackers_name_the_measure(view):
     assert metrics["agreement_shared_by_user/oslo"] == 0.9
     assert not {"accuracy", "loss"} & table_of(view, "rounds").columns.keys()
     assert table_of(view, "user_results").rows[-1] == ("oslo", 2, "agreement", 100, 0.8, 0.99, 0.9)
+
+
+def test_between_rounds_the_report_says_waiting_and_the_last_frame_leaves_the_notes_to_watch():
+    case = side_by_side(is_cancelled=False)
+    assert report_of(case.view, None).status == "waiting"
+    assert "Agreement is not accuracy" not in "".join(drawn(case.view))
+    case.add(RoundStarted(run=RUN, round=3))
+    assert report_of(case.view, None).status == "running"
+    assert "Agreement is not accuracy" in "".join(drawn(case.view))
