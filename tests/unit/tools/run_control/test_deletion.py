@@ -11,6 +11,7 @@ import pytest
 
 from fedbus.agents.core.schemas import events
 from fedbus.agents.core.schemas.real_users import EXCUSED
+from fedbus.agents.core.schemas.side_by_side import PooledSideBySide
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.objects.eraser import Fate, Stray
@@ -36,7 +37,7 @@ def fate(fates: Fates, kind: type[Payload], run: str = "heart", **fields: object
     [
         *((events.UserJoined, {name: 5}, ERASED) for name in ("examples", "held_out", "doubts", "fit")),
         (events.UserJoined, {"problem": "other_run"}, KEPT),
-        *((events.UserEvaluated, {name: 5}, ERASED) for name in ("score", "alone", "description")),
+        *((events.UserEvaluated, {name: 5}, ERASED) for name in ("score", "alone", "description", "side_by_side")),
         (events.UserEvaluated, {"problem": "kept"}, KEPT),
         (events.UpdateRejected, {"attempt": "s17", "code": "norm"}, ERASED),
         (events.UpdateRejected, {"attempt": "s17", "code": "refused"}, KEPT),
@@ -73,6 +74,18 @@ def test_a_first_score_of_withdrawn_sites_alone_takes_all_later_scores_along() -
     theirs, everybody = ("bern", "oslo"), ("bern", "lyon", "oslo")
     assert fates_of(everybody, theirs, everybody) == [KEPT, ERASED, KEPT]
     assert fates_of(theirs, everybody, everybody) == [ERASED, ERASED, ERASED]
+
+
+def test_counts_side_by_side_go_if_one_measure_has_only_withdrawn_sites() -> None:
+    fates = withdrawn("bern")
+
+    def fate_of(number: int, *pools: tuple[str, ...]) -> Fate:
+        counts = tuple(PooledSideBySide.model_construct(users=users) for users in pools)
+        return fate(fates, events.ModelEvaluated, round=number, users=sum(pools, ()), side_by_side=counts)
+
+    assert fate_of(0, ("bern",)) is ERASED
+    assert fate_of(1, ("bern", "lyon"), ("oslo",)) is KEPT
+    assert fate_of(2, ("lyon", "oslo"), ("bern",)) is ERASED
 
 
 def test_a_malformed_message_goes_only_if_its_subject_names_the_site() -> None:

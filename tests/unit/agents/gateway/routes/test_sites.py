@@ -11,6 +11,7 @@ from starlette.requests import Request
 
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.schemas.events import ModelPublished, RunFinished, SiteEvaluation, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.gateway.routes import sites
 from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.agents.gateway.transport.access import GRANT
@@ -24,9 +25,9 @@ from tests.support.builders import ANY_REF, BASE_REF, RUN, START, config, run_st
 class Gateway:
     """The paths of sites on a bus in memory. Its run has two classes, and the sites bern and lyon."""
 
-    def __init__(self) -> None:
+    def __init__(self, **settings: object) -> None:
         self.bus = MemoryBus(EventLog(lambda: START), MemoryObjects())
-        self.bus.log.append(run_started(config(rounds=2).model_copy(update={"sites": ("bern", "lyon")})))
+        self.bus.log.append(run_started(config(rounds=2).model_copy(update={"sites": ("bern", "lyon"), **settings})))
         documents = SimpleNamespace(dataset_of=AsyncMock(return_value=SimpleNamespace(classes=("no", "yes"))))
         driver = SimpleNamespace(bus=self.bus, documents=documents)
         self.presence = SitePresence(driver)
@@ -109,6 +110,17 @@ async def test_a_site_scores_each_published_model_once_and_in_order() -> None:
     published = gateway.events(UserEvaluated)
     assert [(each.user, each.round) for each in published] == [("lyon", 0), ("bern", 0), ("bern", 1)]
     assert gateway.bus.objects.contents == {published[0].sums.sha256: scores().sums.model_dump_json().encode()}
+
+
+async def test_a_run_takes_only_its_own_kind_of_scores() -> None:
+    counts = {"measure": "accuracy", "photos": 20, "teacher": 10, "own": 15, "shared": 18}
+    event = {"run": RUN, "round": 0, "user": "bern", "model": BASE_REF.sha256, "side_by_side": counts}
+    side_by_side = SiteEvaluation.model_validate({"event": event})
+    taught = Gateway(strategy="class-sums", labelling=LabellingSpec(provider="model", model="siglip"))
+    for gateway, wrong, right in ((Gateway(), side_by_side, scores()), (taught, scores(), side_by_side)):
+        assert await gateway.status("evaluation", wrong) == 400
+        assert (gateway.events(UserEvaluated), gateway.bus.objects.contents) == ([], {})
+        assert await gateway.status("evaluation", right) == 201
 
 
 async def test_only_new_summaries_count_towards_the_limit_of_their_site(monkeypatch) -> None:
