@@ -115,7 +115,7 @@ def _save(labels: LabelList, new: NewCorrections) -> Saved:
 
 
 def _store_correction(labels: LabelList, store: Store, new: NewCorrection) -> int | None:
-    if store.thumbnail(new.photo) is None:
+    if not store.has_listed(new.photo):
         raise InvalidRequestError(f"{labels.path} has no photo {new.photo}", hint="reload the page")
     if new.replaces is not None and new.replaces != store.corrections().get(new.photo, NO_CORRECTION).number:
         return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import sqlite3
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -138,6 +138,10 @@ class Store:
         """Return the last known file of each photo that was ever listed."""
         return dict(self._database.execute("SELECT id, file FROM photos"))
 
+    def has_listed(self, photo: str) -> bool:
+        """Return whether a photo was ever listed."""
+        return self._database.execute("SELECT 1 FROM photos WHERE id = ?", (photo,)).fetchone() is not None
+
     def set_file(self, photo: str, file: str) -> None:
         """Remember where a photo is now."""
         self._database.execute("INSERT OR REPLACE INTO photos VALUES (?, ?)", (photo, file))
@@ -154,7 +158,7 @@ class Store:
         self._set_fact("folder", json.dumps(str(folder.absolute())))
 
     def thumbnail(self, photo: str) -> bytes | None:
-        """Return a photo as JPEG, or None if it was never listed."""
+        """Return a photo as JPEG, or None if it was never listed, or its thumbnail is erased."""
         row = self._database.execute("SELECT jpeg FROM thumbnails WHERE photo = ?", (photo,)).fetchone()
         return bytes(row[0]) if row else None
 
@@ -165,6 +169,13 @@ class Store:
     def add_thumbnails(self, jpegs: Mapping[str, bytes]) -> None:
         """Store thumbnails by photo."""
         self._database.executemany("INSERT OR IGNORE INTO thumbnails VALUES (?, ?)", jpegs.items())
+
+    def erase_thumbnails(self, *, but: Set[str]) -> None:
+        """Overwrite the thumbnails of all other photos. Their corrections stay."""
+        self._database.execute("PRAGMA secure_delete = ON")
+        with self.locked():
+            others = [(photo,) for photo in self.with_thumbnails() - but]
+            self._database.executemany("DELETE FROM thumbnails WHERE photo = ?", others)
 
     def corrections(self) -> dict[str, Correction]:
         """Return the newest correction of each photo that has ever had one."""

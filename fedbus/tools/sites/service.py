@@ -1,9 +1,9 @@
 """Run a site for ``fedbus site join``, until it is stopped.
 
-The site locks its folder, and connects to the gateway of the coordinator. Five tasks then run side by side: the
+The site locks its folder, and connects to the gateway of the coordinator. Six tasks then run side by side: the
 WebSocket client receives training tasks, ``DataWatch`` notices changed files, ``SummaryOffer`` sends the summary of the
-data, ``serve_review`` lets the operator label photos, and a loop polls the gateway for the runs that name the site.
-``RunRoster`` adds a task for each of these runs.
+data, ``serve_review`` lets the operator label photos, ``keep_erasing`` removes the thumbnails of deleted ones, and a
+loop polls the gateway for the runs that name the site. ``RunRoster`` adds a task for each of these runs.
 """
 
 from __future__ import annotations
@@ -41,6 +41,7 @@ from fedbus.tools.sites.data_watch import DataWatch
 from fedbus.tools.sites.folder import locked
 from fedbus.tools.sites.followed_run import WORK
 from fedbus.tools.sites.learner import SiteLearner, SiteRun, SiteSetup
+from fedbus.tools.sites.photos.deleted import keep_erasing
 from fedbus.tools.sites.photos.review_page import serve_review
 from fedbus.tools.sites.protections import Protections
 from fedbus.tools.sites.run_roster import OnlyRunEnded, RunRoster
@@ -196,7 +197,9 @@ async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
             group.create_task(client.run())
             group.create_task(site.data.watch())
             group.create_task(offer.serve())
-            group.create_task(serve_review(site.folder))
+            ended = {request.name for request in site.book.requests()}.difference(listed.runs)
+            group.create_task(serve_review(site.folder, ended))
+            group.create_task(keep_erasing(site.setup, site.folder, lambda: site.data.changes))
             for name in _runs_to_resume(site):
                 runs.followed(name)
             await _watch_list(site.gateway, runs, listed, offer)

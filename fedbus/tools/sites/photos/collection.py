@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import logging
-import threading
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -27,15 +26,14 @@ from fedbus.data.wording import counted, number_of
 from fedbus.tools.sites.data_files import data_errors_as_problems
 from fedbus.tools.sites.file_versions import stamp_of
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.tools.sites.photos.deleted import COLLECTED, COLLECTING, Collected
 from fedbus.tools.sites.photos.kept_groups import GROUPS_FILE, read_groups
 from fedbus.tools.sites.photos.one_pass import OnePass, Unreadable
 from fedbus.tools.sites.photos.record import Record, Side, opened_record
 from fedbus.tools.sites.photos.run_encoder import RunEncoder, teacher_of
 from fedbus.tools.sites.photos.sides import Candidate, new_sides
+from fedbus.tools.sites.photos.turns import in_turn
 
-_ONE_AT_A_TIME = threading.Lock()
-"""A second run of the site waits for the pass of the first, and then finds its results."""
-_CHECK_EVERY_S = 0.5
 log = logging.getLogger(__name__)
 
 
@@ -126,7 +124,7 @@ class Collector:
         if self._latest and archives is not None and archives == self._archives:
             return self._latest
         listing = PhotoListing(self._run.dataset.classes, setup.without, setup.mapping, self._note, self._folder)
-        with _alone(check_both), ExitStack() as stack:
+        with in_turn(COLLECTING, check_both), ExitStack() as stack:
             try:
                 with data_errors_as_problems():
                     found = listing.of(setup.data, setup.held_out, stack)
@@ -137,8 +135,14 @@ class Collector:
                 return self._latest
             with opened_record(self._folder) as record:
                 self._latest = self._collected(found, record, check_both)
+            ids = frozenset({*self._latest.training.ids, *self._latest.held_out.ids})
+            COLLECTED[self] = Collected(self._folder.absolute(), ids)
         self._archives = archives
         return self._latest
+
+    def close(self) -> None:
+        """Let the site erase the thumbnails that only this run has needed."""
+        COLLECTED.pop(self, None)
 
     def _collected(self, found: PhotoFiles, record: Record, check: Callable[[], None]) -> Collection:
         ids = OnePass(record, self._encoder, self._unreadable, check).ids_of([file.source for file in found.files])
@@ -233,16 +237,6 @@ class Collector:
         if sentence not in self._noted:
             self._noted.add(sentence)
             log.log(level, "%s: %s", self._run.started.run, sentence)
-
-
-@contextmanager
-def _alone(check: Callable[[], None]) -> Iterator[None]:
-    while not _ONE_AT_A_TIME.acquire(timeout=_CHECK_EVERY_S):
-        check()
-    try:
-        yield
-    finally:
-        _ONE_AT_A_TIME.release()
 
 
 def _in_words(training: Photos, held_out: Photos) -> str:

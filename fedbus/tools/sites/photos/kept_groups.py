@@ -11,7 +11,6 @@ import logging
 import threading
 import zipfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -31,6 +30,7 @@ from fedbus.tools.sites.audit import last_note, write_note
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.tools.sites.photos.grouping import Grouping, KeptGroup, PresentPhotos, grouping_of
 from fedbus.tools.sites.photos.sketches import sketch_of, stacked
+from fedbus.tools.sites.photos.turns import in_turn
 
 GROUPS_FILE = "groups.npz"
 GROUPS_FORMAT = StoredFormat("the record of the groups", 1)
@@ -73,7 +73,7 @@ def kept_groups(
     photos = PresentPhotos(ids, encoder, features, weights, lambda index: sketch_of(picture_of(index)), persons)
     folder = run.site_folder or run.folder
     path = folder / GROUPS_FILE
-    with _in_turn(run.check):
+    with in_turn(_ONE_RUN, run.check):
         kept = read_groups(path)
         note = last_note(folder, "grouped")
         noted = note["record"]["photos"] if note else 0
@@ -91,16 +91,6 @@ def kept_groups(
     for sentence in _sentences(grouping, photos, min_count):
         log.info("%s: %s", run.started.run, sentence)
     return grouping.sent
-
-
-@contextmanager
-def _in_turn(check: Callable[[], None]) -> Iterator[None]:
-    while not _ONE_RUN.acquire(timeout=0.5):
-        check()
-    try:
-        yield
-    finally:
-        _ONE_RUN.release()
 
 
 def _encoder_of(run: SiteRun, width: int) -> str:

@@ -146,6 +146,10 @@ class PhotoLearner(SiteLearner[Vector]):
         """Score a shared model with the latest labels, beside the teacher and the site's own model."""
         return self._latest().scores(model)
 
+    def close(self) -> None:
+        """Release the photos."""
+        self._collector.close()
+
     @property
     def _collection(self) -> Collection:
         if self._labelled is None:

@@ -50,7 +50,7 @@ class Unreadable(NamedTuple):
 
 
 class _Read(NamedTuple):
-    """A file after its reading. It has no pixels if the record has its features."""
+    """A file after its reading. It has no pixels if the record has its features and its thumbnail."""
 
     file: SeenFile
     photo: str
@@ -74,6 +74,8 @@ class OnePass:
         self._check = check
         self._by_content = record.photos_by_content()
         self._passed = record.with_features(encoder.digest)
+        self._erased = self._passed - record.with_thumbnails()
+        """The photos that were gone for a while. They need a new thumbnail, and no encoder."""
         self._grey_range = record.grey_range()
         self._has_read_levels = False
         self._grey_lock = threading.Lock()
@@ -90,7 +92,7 @@ class OnePass:
             self._check()
             stamp = _stamp_of(source)
             file = seen.get(source.name)
-            if stamp and file and file.stamp == stamp and self._by_content[file.content] in self._passed:
+            if stamp and file and file.stamp == stamp and self._is_complete(self._by_content[file.content]):
                 ids[source.name] = self._by_content[file.content]
             elif stamp and source.name in earlier and earlier[source.name].stamp == stamp:
                 self._unreadable[source.name] = earlier[source.name]
@@ -99,6 +101,9 @@ class OnePass:
         if self._new:
             ids |= self._pass_new()
         return ids
+
+    def _is_complete(self, photo: str) -> bool:
+        return photo in self._passed and photo not in self._erased
 
     def _pass_new(self) -> dict[str, str]:
         ids = {}
@@ -135,7 +140,7 @@ class OnePass:
                 if isinstance(read, Unreadable):
                     self._unreadable[source.name] = read
                 elif read.photo in self._passed:
-                    waiting.append(pool.submit(Passed, read.file, read.photo))
+                    waiting.append(pool.submit(_recognised, read))
                 else:
                     encode = self._encode
                     if not self._encoded:
@@ -164,7 +169,7 @@ class OnePass:
                 read_shape(source.open())
             file = SeenFile(source.name, stamp, _content_of(source))
             photo = self._by_content.get(file.content)
-            if photo is not None and photo in self._passed:
+            if photo is not None and self._is_complete(photo):
                 return _Read(file, photo)
             model = self._encoder.input
             pixels = read_image(source.open(), model.image, model.resizing, grey_range=self._common_range)
@@ -220,6 +225,10 @@ class _Progress:
         left_s = elapsed_s * (self._total - done) / (done - self._first)
         left = f"{left_s / 60:.0f} min" if left_s >= 90 else f"{left_s:.0f} s"
         log.info("%s of %s files are read; about %s left", f"{done:,}", f"{self._total:,}", left)
+
+
+def _recognised(read: _Read) -> Passed:
+    return Passed(read.file, read.photo, None if read.pixels is None else thumbnail_of(read.pixels))
 
 
 def _passed(read: _Read, encode: Encode) -> Passed:

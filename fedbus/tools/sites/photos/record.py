@@ -1,13 +1,13 @@
 """Keep what a site knows about its photos in SQLite: their ids, sides, thumbnails and features.
 
-Nothing here is ever evicted, because a pass can take hours, and a side must never change.
+Only thumbnails are ever erased, because a pass can take hours, and a side must never change.
 """
 
 from __future__ import annotations
 
 import secrets
 import sqlite3
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -114,6 +114,18 @@ class Record:
         """Return a photo as a small JPEG."""
         jpeg: bytes = self._database.execute("SELECT jpeg FROM thumbnails WHERE photo = ?", [photo]).fetchone()[0]
         return jpeg
+
+    def with_thumbnails(self) -> set[str]:
+        """Return the photos that have a thumbnail."""
+        return {photo for (photo,) in self._database.execute("SELECT photo FROM thumbnails")}
+
+    def erase_thumbnails(self, *, but: Set[str]) -> int:
+        """Overwrite the thumbnails of all other photos, and return their number."""
+        others = [(photo,) for photo in self.with_thumbnails() - but]
+        self._database.execute("PRAGMA secure_delete = ON")
+        with self._database:
+            self._database.executemany("DELETE FROM thumbnails WHERE photo = ?", others)
+        return len(others)
 
     def sides(self) -> dict[str, Side]:
         """Return the side of each photo that the site has ever had."""

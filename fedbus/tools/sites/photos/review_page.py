@@ -7,6 +7,7 @@ import contextlib
 import logging
 import os
 import sys
+from collections.abc import Collection
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -22,15 +23,19 @@ def list_file(site_folder: Path) -> Path:
     return site_folder.absolute() / "_labels" / "photos.csv"
 
 
-async def serve_review(site_folder: Path) -> None:
-    """Serve the page as soon as the list has photos, until cancelled. The site goes on if that fails."""
+async def serve_review(site_folder: Path, ended: Collection[str] = ()) -> None:
+    """Serve the page as soon as the list has photos, until cancelled. The site goes on if that fails.
+
+    Args:
+        ended: the runs that were over when the site started.
+    """
     file = list_file(site_folder)
     while not file.with_suffix(".sqlite").is_file():  # noqa: ASYNC110
         await asyncio.sleep(POLL_S)
     logged = ""
     while True:
         try:
-            await _serve(file)
+            await _serve(file, ended)
         except (FedbusError, OSError, ImportError) as error:
             reason = error.with_hint if isinstance(error, FedbusError) else str(error)
             if reason != logged:
@@ -39,7 +44,7 @@ async def serve_review(site_folder: Path) -> None:
         await asyncio.sleep(RETRY_S)
 
 
-async def _serve(file: Path) -> None:
+async def _serve(file: Path, ended: Collection[str]) -> None:
     # Sites without photos lack the packages for these.
     from fedbus.tools.review.label_list import LabelList
     from fedbus.tools.review.server import review_page
@@ -66,7 +71,10 @@ async def _serve(file: Path) -> None:
         # Other accounts can read the journal, and the address lets them see the photos.
         place = f"the address that this command prints: {labels.review_command}" if _logs_to_journal() else address
         while True:
-            log.info("%s: label ten to twenty photos, which the next round uses, at %s", run, place)
+            if run in ended:
+                log.info("%s: is over; for a later run, you can label photos at %s", run, place)
+            else:
+                log.info("%s: label ten to twenty photos, which the next round uses, at %s", run, place)
             log.info("%s: or label them in a spreadsheet: %s", run, file)
             log.info("to open the page on another computer, run there: ssh -L %s:127.0.0.1:%s THIS_MACHINE", port, port)
             run = await run_after(run)

@@ -195,3 +195,12 @@ async def test_the_journal_gets_no_token_but_the_command_prints_it(
         assert "token=" not in caplog.text
         review_list(site.file)
         assert (await review_at(capfd.readouterr().out.split()[4])).status_code == 200
+
+
+async def test_the_log_promises_no_round_of_a_run_that_is_over(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, "fedbus")
+    async with background(serve_review(site.folder, ended={"first"})):
+        await logged(caplog, "first: is over; .* http://")
+        assert "next round" not in caplog.text
+        site.review_for("second").labels(site.photos)
+        await logged(caplog, "second: .* which the next round uses")
