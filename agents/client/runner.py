@@ -286,7 +286,7 @@ class Client:
                 log.info("task revoked: %s", message.reason)
                 self._drop(message.lease)
             case ErrorMessage():
-                # A message can cross the end of its task, as when a round goes on without a site. That is no fault.
+                # A task can end while a message about it is on its way, as when a round goes on without a site.
                 level = logging.DEBUG if message.code == "unknown_lease" else logging.WARNING
                 log.log(level, "the gateway refused a message: %s (%s)", message.message, message.code)
                 self._uploader.receive_error(message)

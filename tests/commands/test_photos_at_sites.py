@@ -98,6 +98,8 @@ async def test_a_small_a_late_and_a_killed_site_get_the_model_and_join_later(she
     bern = await federation.join("bern")
     await federation.has_model("bern", "parts", 3)
     assert bern.said.count("the model of round") == 1
+    await bern.says("parts: is over; for a later run")
+    assert "unknown_lease" not in oslo.said
     assert "No problems found" in await shell.run("verify", "parts")
 
     federation.label("bern", range(6, 12))

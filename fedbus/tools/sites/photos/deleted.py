@@ -90,8 +90,8 @@ def erase_deleted(setup: SiteSetup, site_folder: Path) -> bool:
 def _in_open_runs(site_folder: Path) -> list[frozenset[str]]:
     # A copy, because the thread of a run may add itself meanwhile.
     collectors = [reference() for reference in COLLECTED.keyrefs()]
-    found = [COLLECTED.get(collector) for collector in collectors if collector is not None]
-    return [each.photos for each in found if each and each.site_folder == site_folder.absolute()]
+    found = filter(None, map(COLLECTED.get, filter(None, collectors)))
+    return [each.photos for each in found if each.site_folder == site_folder.absolute()]
 
 
 def _in_files(setup: SiteSetup, site_folder: Path, record: Record) -> set[str]:
