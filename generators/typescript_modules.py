@@ -52,7 +52,7 @@ from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES
 from fedbus.agents.core.views.chance import AXIS_MARGINS, FEWEST_EXAMPLES
 from fedbus.agents.core.views.clearly_worse import STANDARD_ERRORS
 from fedbus.agents.core.views.metric import HIDDEN_GAP
-from fedbus.agents.core.views.side_by_side import AGREEMENT_CAVEAT, HOW_TO_GET_ACCURACY, UNCONFIRMED
+from fedbus.agents.core.views.side_by_side import AGREEMENT_CAVEAT, HOW_TO_GET_ACCURACY, OWN_IS_AHEAD, UNCONFIRMED
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.gateway.routes.client_paths import ClientInfo
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
@@ -291,7 +291,11 @@ MODULES = {
             "ADVICE_ON_BACKBONE": ("What helps a new head that stays below its labeller.", ADVICE_ON_BACKBONE),
             "SIDE_BY_SIDE": (
                 "Remarks on the scores of sites whose photos a teacher labels.",
-                {"on_agreement": f"{AGREEMENT_CAVEAT} {HOW_TO_GET_ACCURACY}", "unconfirmed": UNCONFIRMED},
+                {
+                    "on_agreement": f"{AGREEMENT_CAVEAT} {HOW_TO_GET_ACCURACY}",
+                    "own_is_ahead": OWN_IS_AHEAD,
+                    "unconfirmed": UNCONFIRMED,
+                },
             ),
             "USEFUL_AUC": ("From this mean AUC on, probabilities tell classes apart.", USEFUL_AUC),
             "GUESSED_AUC": ("Up to this mean AUC, probabilities are hardly better than a guess.", GUESSED_AUC),

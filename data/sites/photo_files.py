@@ -217,12 +217,14 @@ class PhotoListing:
         labels = Counter(photo.label for photo in loose if photo.label)
         folders = Counter(_telling_folder(parts[photo.name].rest) for photo in loose if not photo.label)
         del folders[""]
-        for kind, names, repair in (("folders", folders, "rename that folder"), ("labels", labels, "correct it")):
+        kinds = (("folders", folders, "rename its folders"), ("labels", labels, "change its cells in the table"))
+        for kind, names, repair in kinds:
             if names:
                 ordered = [name for name, _ in names.most_common()]
+                hint = spelling_hint(ordered, self.classes, repair) or f". If a class has a new name, {repair}"
                 self.note(
                     f"the teacher labels {number_of(names.total(), 'photos')} whose {kind} name none of the run's "
-                    f"classes: {listed(ordered, 10)}{spelling_hint(ordered, self.classes, repair)}"
+                    f"classes: {listed(ordered, 10)}{hint}"
                 )
 
 

@@ -122,7 +122,7 @@ def _with_label_table(path: Path, parts: list[Part], label: str | None, note: No
         table = read_table(file)
         # A single folder may be a class or an album, so only a clearly named column replaces it.
         if not classes or (label or named_label(table.columns)) in table.columns:
-            note(f"{file} chooses the photos and their labels")
+            note(f"{file} gives the labels, and a run with a schema uses only the photos in it")
             return [table]
     return parts
 

@@ -34,7 +34,7 @@ async def test_the_report_shows_three_models_and_no_curve(chromium: Browser, vie
                 [f"Shared model{shared}", "Own model85.0%", "Teacher55.0%"]
             )
             await expect(accuracy).to_contain_text("accuracy on 80 test photos at 2 sites")
-            await expect(accuracy).to_contain_text("Within chance of the own model")
+            await expect(accuracy).to_contain_text("Too few photos to tell whether it beats the own model")
             await expect(agreement).not_to_contain_text(re.compile("accuracy|points", re.IGNORECASE))
             await expect(page.locator("#quality")).to_contain_text("porto has no scores: it has too few photos")
             await expect(page.locator("#unconfirmed")).to_contain_text("class 3")

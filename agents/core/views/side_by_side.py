@@ -19,6 +19,10 @@ AGREEMENT_CAVEAT = (
 HOW_TO_GET_ACCURACY = (
     "For accuracy, label the test photos on the site's review page, if it has any, or add photos in test/CLASS/."
 )
+OWN_IS_AHEAD = (
+    "An own model is fitted to its site's mix of classes, so it can score higher there. More labels at all sites help "
+    "the shared model."
+)
 UNCONFIRMED = "Nobody has confirmed these classes with a label, so the model knows them only from the teacher"
 MOST_NAMED_CLASSES = 10
 
@@ -42,22 +46,29 @@ def pooled_text(pool: PooledSideBySide) -> str:
 
 
 def remarks_on(counts: SideBySide) -> tuple[str, ...]:
-    """Return a sentence on what the shared model has gained, or why agreement cannot show that."""
+    """Return remarks on what the shared model has gained, or why agreement cannot show that."""
     if counts.measure == "agreement":
         return AGREEMENT_CAVEAT, HOW_TO_GET_ACCURACY
-    over_teacher = _lead(counts, counts.teacher, "the teacher")
-    over_own = _lead(counts, counts.own, "the own model")
-    return (f"In accuracy, the shared model is {over_teacher}, and {over_own}.",)
+    leads = {"the teacher": _lead(counts, counts.teacher), "the own model": _lead(counts, counts.own)}
+    sentences = []
+    if clear := [f"{lead} {rival}" for rival, lead in leads.items() if lead]:
+        sentences.append(f"In accuracy, the shared model is {', and '.join(clear)}.")
+    if unclear := [rival for rival, lead in leads.items() if not lead]:
+        rivals = " or ".join(unclear)
+        sentences.append(f"There are too few test photos to tell whether the shared model beats {rivals}.")
+    comparison = " ".join(sentences)
+    return (comparison, OWN_IS_AHEAD) if counts.own > counts.shared else (comparison,)
 
 
-def _lead(counts: SideBySide, hits: int, rival: str) -> str:
+def _lead(counts: SideBySide, hits: int) -> str:
+    """Return a text such as "12.5 points above", or "" if chance explains the shared model's distance."""
     before = hits / counts.photos
     after = counts.shared / counts.photos
     verdict = verdict_on(ACCURACY, before, after, counts.photos)
     if verdict == "unclear":
-        return f"within chance of {rival}"
+        return ""
     points = 100 * abs(shown_change(ACCURACY, before, after))
-    return f"{points:.1f} points {'above' if verdict == 'gain' else 'below'} {rival}"
+    return f"{points:.1f} points {'above' if verdict == 'gain' else 'below'}"
 
 
 def unconfirmed_text(names: Sequence[str]) -> str:

@@ -134,7 +134,7 @@ function Verdict({
   }
   return (
     <button type="button" id="confirm" disabled={(label ?? photo.guess) === null} onClick={act}>
-      {label === null ? 'Accept' : 'Confirm'} {hasKeys && <kbd>Enter</kbd>}
+      {label === null && photo.guess !== null ? 'Accept' : 'Confirm'} {hasKeys && <kbd>Enter</kbd>}
     </button>
   );
 }

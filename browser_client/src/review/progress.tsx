@@ -46,7 +46,10 @@ function nextStep({ advice, review, corrections, counts, view }: Session): strin
     : [', then run your command again', 'To train with them, run your command again'];
   if (!hasOrder(review.photos, corrections)) return `Confirm or correct labels${then}.`;
   if (advice.changed === null) return `The most useful photos come first. Label some${then}.`;
-  if (givenIn(counts) < GOOD_START) return `The most useful photos come first. Label about ${GOOD_START}${then}.`;
+  const goal = Math.min(GOOD_START, review.photos.length);
+  const usual = review.is_at_site ? 'ten to twenty' : `about ${GOOD_START}`;
+  const some = goal < GOOD_START ? `up to ${goal}` : usual;
+  if (givenIn(counts) < goal) return `The most useful photos come first. Label ${some}${then}.`;
   return `Stop when your labels change few guesses. ${toTrain}.`;
 }
 

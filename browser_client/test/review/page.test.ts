@@ -114,6 +114,10 @@ describe('the page', () => {
     ]);
   });
 
+  test('asks for no more labels than it has photos', () => {
+    expect(texts('#next-step')[0]).toContain('Label up to 8,');
+  });
+
   test('says where each label comes from', async () => {
     await click('All by class');
     const states = ['unlabelled', 'unlabelled', 'labeller', 'confirmed', 'folder', 'corrected', 'confirmed', 'carried'];
@@ -124,6 +128,7 @@ describe('the page', () => {
   test('confirms with Enter what it shows, and nothing for a photo without a guess', async () => {
     for (const key of ['Enter', 'Enter', 'Enter']) await press(key);
     expect([unsaved(), one<HTMLButtonElement>('#confirm').disabled]).toEqual(['a apple,b pear', true]);
+    expect(texts('#confirm')[0]).toMatch(/^Confirm/);
     for (const key of ['4', 'Enter', 'ArrowUp', 'Delete']) await press(key);
     expect(unsaved()).toBe('a null,b pear,c plum,d pineapple');
   });

@@ -8,7 +8,14 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import ScoredRound, measured_on
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
-from fedbus.agents.core.views.side_by_side import AGREEMENT_CAVEAT, pooled_text, remarks_on, unconfirmed_text
+from fedbus.agents.core.views.side_by_side import (
+    AGREEMENT_CAVEAT,
+    HOW_TO_GET_ACCURACY,
+    OWN_IS_AHEAD,
+    pooled_text,
+    remarks_on,
+    unconfirmed_text,
+)
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec
@@ -82,9 +89,9 @@ def _side_by_side_paragraphs(model: RunModel) -> list[str]:
     if model.own_scores:
         figures, *remarks = model.own_scores
         paragraphs.append(" ".join([f"At this site, {figures}.", *remarks]))
+    explained = {AGREEMENT_CAVEAT, HOW_TO_GET_ACCURACY, OWN_IS_AHEAD}.intersection(model.own_scores)
     for pool in model.side_by_side:
-        is_explained = pool.measure == "agreement" and AGREEMENT_CAVEAT in model.own_scores
-        remarks = [] if is_explained else [*remarks_on(pool)]
+        remarks = [remark for remark in remarks_on(pool) if remark not in explained]
         paragraphs.append(" ".join([f"The run reports the {pooled_text(pool)}.", *remarks]))
     if (unconfirmed := unconfirmed_text(model.unconfirmed)) not in model.own_scores:
         paragraphs.append(unconfirmed)

@@ -27,10 +27,14 @@ class GivenLabels:
         given = ((index, self._given.get(photo)) for index, photo in enumerate(photos))
         return {index: self._class_of[label] for index, label in given if label in self._class_of}
 
+    def with_other_class(self, photos: Sequence[str]) -> dict[int, str]:
+        """Return each label that names none of the run's classes, by the index of its photo."""
+        given = ((index, self._given.get(photo)) for index, photo in enumerate(photos))
+        return {index: label for index, label in given if label and label not in self._class_of}
+
     def note_unused(self, photos: Sequence[str], note: Note, *, carried: Set[str] = frozenset()) -> None:
         """Note the labels whose class or photo the run lacks. ``carried`` are earlier ids of its photos."""
-        given = (self._given[photo] for photo in photos if photo in self._given)
-        lacking = [label for label in given if label not in self._class_of]
+        lacking = self.with_other_class(photos).values()
         if lacking:
             note(
                 f"{self._not_used(len(lacking))} for classes that this run lacks: {listed(sorted(set(lacking)))}. "

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
-from fedbus.agents.core.schemas.events import ModelPublished, SiteEvaluation, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.events import MAX_JOINS, ModelPublished, SiteEvaluation, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import number_of
@@ -93,9 +93,6 @@ class PhotoFollower:
 
     async def follow(self) -> None:
         """Join the run, and do whatever is due. This ends with RunOverError, or with the error of the run's check."""
-        if self._answer is None or self._answer.problem != "few_photos":
-            # Otherwise the coordinator would see a site that has not decided, and go on without it during the pass.
-            await self._tell(UserJoined(run=self._run, user=self._site.name))
         while True:
             self._participant.run.check()
             self._feed.check_open()
@@ -138,6 +135,12 @@ class PhotoFollower:
         self._changes = self._site.data.changes
         self._read.clear()
         self._wanted.clear()
+        had_too_few = self._answer is not None and self._answer.problem == "few_photos"
+        # The gateway limits a site's answers, and one must be left for when it has enough photos.
+        has_spare_joins = self._feed.answer is None or self._feed.answer.attempt < MAX_JOINS // 2
+        if has_changed and (has_spare_joins or not had_too_few):
+            # Otherwise a round would go on without the site during the pass, for a reason that may no longer hold.
+            await self._tell(UserJoined(run=self._run, user=self._site.name))
         await self._worker.do("reading the photos", partial(self._learner.refresh, self._feed.check_open))
         if is_first:
             self._labels = await self._worker.do("reading the labels", self._learner.labels)
@@ -145,9 +148,9 @@ class PhotoFollower:
             # Only now is it certain whether the site has a group.
             await self._worker.do("grouping the photos", self._learner.form_groups)
         joined = self._participant.joined
-        if joined.problem and (has_changed or self._can_send):
+        if joined.problem and (has_changed or not had_too_few):
             self._learner.explain_lack()
-        elif not joined.problem and not self._can_send:
+        elif not joined.problem and had_too_few:
             log.info("%s: has enough photos now, and takes part in the next round", self._run)
         elif not joined.problem and is_first:
             log.info("%s: is ready; leave the site running, so that each round gets its latest labels", self._run)

@@ -52,6 +52,7 @@ export function SideBySideCard({ run, round }: { run: OpenRun; round?: number })
 function Scores({ run, result }: { run: OpenRun; result: SideBySideResult }): JSX.Element {
   const { round, pooled, sites } = result;
   const hasAgreement = [...pooled, ...sites.values()].some(({ measure }) => measure === 'agreement');
+  const isOwnAhead = pooled.some(({ measure, own, shared }) => measure === 'accuracy' && own > shared);
   return (
     <>
       <h2>The model of round {round}</h2>
@@ -60,6 +61,7 @@ function Scores({ run, result }: { run: OpenRun; result: SideBySideResult }): JS
       ))}
       <div class="remarks">
         {pooled.length === 0 && <p class="lead">{whyNotPooled(run, round)}</p>}
+        {isOwnAhead && <p class="lead">{SIDE_BY_SIDE.own_is_ahead}</p>}
         {hasAgreement && <p class="lead">{SIDE_BY_SIDE.on_agreement}</p>}
         <Unconfirmed run={run} round={round} />
         {withoutScores(run, round).map((line) => (
@@ -115,7 +117,8 @@ function Lead({ counts, rival }: { counts: SideBySide; rival: Model }): JSX.Elem
   const distance = `${points} ${tone === 'gain' ? 'above' : 'below'}`;
   return (
     <p class="margin">
-      <b data-tone={tone}>{tone === 'unclear' ? 'Within chance of' : distance}</b> the {MODELS[rival]}
+      <b data-tone={tone}>{tone === 'unclear' ? 'Too few photos to tell' : distance}</b>
+      {tone === 'unclear' && ' whether it beats'} the {MODELS[rival]}
     </p>
   );
 }

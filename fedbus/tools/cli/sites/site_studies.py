@@ -124,6 +124,8 @@ def _print_table(book: StudyBook) -> None:
     if ledger:
         headings.append("budget spent")
     table = plain_table(headings)
+    # The operator copies the name into a command. Only a very long one must leave room for the other columns.
+    table.columns[0].no_wrap = all(len(request.name) <= console.width // 2 for request in requests)
     for request in requests:
         cells = [request.name, request.by, f"{request.time:%Y-%m-%d}", _decision(book, request), request.progress]
         if ledger:

@@ -240,11 +240,10 @@ class Collector:
 
 
 def _in_words(training: Photos, held_out: Photos) -> str:
-    parts = [f"{number_of(len(training), 'photos')} for training"]
-    if training.labels:
-        parts[0] += f", {len(training.labels):,} of them with your labels"
-    if held_out.labels:
-        parts.append(f"{len(held_out.labels):,} with your labels for scores")
-    if loose := len(held_out) - len(held_out.labels):
-        parts.append(f"{number_of(loose, 'test photos')}, which are never trained on")
-    return f"the site has {'; '.join(parts)}"
+    parts = [f"{len(training):,} for training"]
+    if held_out:
+        parts.append(f"{number_of(len(held_out), 'test photos')}, which training never sees")
+    text = f"the site has {number_of(len(training) + len(held_out), 'photos')}: {' and '.join(parts)}"
+    sides = {"training photos": training, "test photos": held_out}
+    labelled = [number_of(len(side.labels), noun) for noun, side in sides.items() if side.labels]
+    return f"{text}. Your folders or tables label {' and '.join(labelled)}" if labelled else text

@@ -48,6 +48,13 @@ class _Labelled:
         reviewed = self.labels.training
         return photos.teaching.after({**photos.labels, **reviewed}, in_folders=photos.labels.keys() - reviewed.keys())
 
+    def in_words(self) -> str:
+        """Return the number of the training photos' labels, and where they come from."""
+        reviewed = len(self.labels.training)
+        sorted_ = len(self.collection.training.labels.keys() - self.labels.training.keys())
+        text = f"{number_of(reviewed + sorted_, 'labels')} from you"
+        return f"{text}: {sorted_:,} from folders or tables, and {reviewed:,} from the review" if sorted_ else text
+
 
 class PhotoLearner(SiteLearner[Vector]):
     """Creating it reads no photo. Call ``refresh`` for that, first and whenever the files may have changed."""
@@ -133,8 +140,8 @@ class PhotoLearner(SiteLearner[Vector]):
             message = f"this site has {taught.photos:,} photos, and class sums take up to {MAX_WEIGHT:,}"
             raise SiteProblemError("too_large", message, hint="join with a sample of them")
         self._in_last_sums = self._labelled
-        labels = number_of(len(latest.lesson.known), "labels")
-        log.info("%s: round %d gets the site's sums, with %s from you", self._name, task.spec.round, labels)
+        assert self._labelled is not None
+        log.info("%s: round %d gets the site's sums, with %s", self._name, task.spec.round, self._labelled.in_words())
         # This number follows from the sums, so it tells nothing more.
         return Trained(NO_DELTA, max(1, taught.photos), sums=taught.integers())
 

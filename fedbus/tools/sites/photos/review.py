@@ -10,6 +10,7 @@ from itertools import batched
 from pathlib import Path
 from typing import NamedTuple
 
+from fedbus.agents.core.labels.teaching import NO_CLASS
 from fedbus.bus.process.private import private_folder
 from fedbus.data.wording import Note
 from fedbus.tools.review.errors import LabelListError
@@ -29,7 +30,7 @@ class OwnLabels(NamedTuple):
 
     Attributes:
         training: for ``Collection.training``. They replace the labels of folders.
-        tests: for the test photos in ``Collection.held_out``.
+        tests: for the test photos in ``Collection.held_out``. A class that the run lacks is ``NO_CLASS``.
     """
 
     training: dict[int, int]
@@ -63,9 +64,11 @@ class SiteReview:
         given.note_unused([*training.ids, *held_out.ids], notes.append)
         self._note_news(notes)
         index_of = {name: index for index, name in enumerate(classes)}
+        tests = {photo: index_of[name] for photo, name in given.of(held_out.ids).items()}
+        tests |= dict.fromkeys(given.with_other_class(held_out.ids), NO_CLASS)
         return OwnLabels(
             {photo: index_of[name] for photo, name in given.of(training.ids).items()},
-            {photo: index_of[name] for photo, name in given.of(held_out.ids).items() if photo not in held_out.labels},
+            {photo: label for photo, label in tests.items() if photo not in held_out.labels},
         )
 
     def _update(self, store: Store, collection: Collection, note: Note) -> None:

@@ -12,9 +12,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from fedbus.bus.errors import FedbusError
+from fedbus.data.wording import number_of
 
 POLL_S = 0.5
 RETRY_S = 3.0
+_MOST_ADVISED = 20
+"""The log advises no more labels than these, nor more than the site has photos."""
 log = logging.getLogger(__name__)
 
 
@@ -51,21 +54,23 @@ async def _serve(file: Path, ended: Collection[str]) -> None:
 
     labels = LabelList(file)
 
-    def listed_run() -> str:
+    def listed_after(earlier: str) -> tuple[str, int] | None:
+        """Return the listed run and the number of its training photos, if it is another run."""
         if not labels.store_path.is_file():
-            return ""
+            return None
         with labels.opened() as store:
-            return store.run().name
+            run = store.run().name
+            return None if run in ("", earlier) else (run, len(store.entries()))
 
-    async def run_after(earlier: str) -> str:
+    async def run_after(earlier: str) -> tuple[str, int]:
         while True:
             # A list that is locked for long must not end the page. Its other errors reach the page and the learner.
             with contextlib.suppress(FedbusError):
-                if (run := await asyncio.to_thread(listed_run)) not in ("", earlier):
-                    return run
+                if listed := await asyncio.to_thread(listed_after, earlier):
+                    return listed
             await asyncio.sleep(POLL_S)
 
-    run = await run_after("")
+    run, photos = await run_after("")
     async with review_page(labels) as address:
         port = urlsplit(address).port
         # Other accounts can read the journal, and the address lets them see the photos.
@@ -74,10 +79,11 @@ async def _serve(file: Path, ended: Collection[str]) -> None:
             if run in ended:
                 log.info("%s: is over; for a later run, you can label photos at %s", run, place)
             else:
-                log.info("%s: label ten to twenty photos, which the next round uses, at %s", run, place)
+                some = "ten to twenty photos" if photos >= _MOST_ADVISED else f"up to {number_of(photos, 'photos')}"
+                log.info("%s: label %s, which the next round uses, at %s", run, some, place)
             log.info("%s: or label them in a spreadsheet: %s", run, file)
             log.info("to open the page on another computer, run there: ssh -L %s:127.0.0.1:%s THIS_MACHINE", port, port)
-            run = await run_after(run)
+            run, photos = await run_after(run)
 
 
 def _logs_to_journal() -> bool:

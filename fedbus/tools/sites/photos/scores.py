@@ -19,7 +19,13 @@ from fedbus.agents.core.labels.teaching import NO_CLASS, Lesson
 from fedbus.agents.core.schemas.events import SiteEvaluation, UserEvaluated
 from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem
 from fedbus.agents.core.schemas.side_by_side import PhotoMeasure, SideBySide
-from fedbus.agents.core.views.side_by_side import HOW_TO_GET_ACCURACY, figures_text, remarks_on, unconfirmed_text
+from fedbus.agents.core.views.side_by_side import (
+    HOW_TO_GET_ACCURACY,
+    OWN_IS_AHEAD,
+    figures_text,
+    remarks_on,
+    unconfirmed_text,
+)
 from fedbus.class_sums.groups import Group, Indices
 from fedbus.class_sums.memory import weighted_head
 from fedbus.data.wording import number_of
@@ -30,6 +36,10 @@ FEWEST_TEST_PHOTOS = 10
 """With fewer true labels, an accuracy says next to nothing."""
 LABELS_FOR_A_SKIP = 4
 """The owner may skip one test photo for so many labelled ones, because a photo can show none of the classes."""
+HOW_TO_TRAIN_ALONE = (
+    "For a model of your photos alone, install the whole fedbus, and run `fedbus demo --data FOLDER --classes "
+    "NAME,NAME`. It does not use the labels of this review."
+)
 Head = NDArray[np.floating]
 """The weights of a model, [classes, features]."""
 
@@ -52,11 +62,13 @@ class TrueLabels(NamedTuple):
         classes: by the index of the photo.
         skipped: the number of test photos in the sample that have no label.
         picked: the number of labelled test photos that lie beyond the sample.
+        lacking: the number of test photos whose label is a class that the run lacks. The owner has not skipped them.
     """
 
     classes: Mapping[int, int]
     skipped: int
     picked: int
+    lacking: int
 
     @classmethod
     def of(cls, held_out: Photos, reviewed: Mapping[int, int]) -> TrueLabels:
@@ -64,8 +76,14 @@ class TrueLabels(NamedTuple):
         offered = [photo for photo in range(len(held_out)) if photo not in held_out.labels]
         given = {photo: reviewed[photo] for photo in offered if photo in reviewed}
         sample = offered[: random_sample([photo in given for photo in offered])]
-        counted = {photo: given[photo] for photo in sample if photo in given}
-        return cls({**held_out.labels, **counted}, len(sample) - len(counted), len(given) - len(counted))
+        usable = {photo: label for photo, label in given.items() if label != NO_CLASS}
+        counted = {photo: usable[photo] for photo in sample if photo in usable}
+        return cls(
+            {**held_out.labels, **counted},
+            skipped=sum(photo not in given for photo in sample),
+            picked=len(usable) - len(counted),
+            lacking=len(given) - len(usable),
+        )
 
 
 @dataclass(frozen=True)
@@ -76,11 +94,13 @@ class PhotoScores:
         accuracy: on the photos with true labels.
         agreement: on all training photos with a label or a guess. It never leaves.
         grouped_agreement: on those of them that are in groups.
+        persons: how many are behind each measure that may leave. Without known persons, each photo is one.
     """
 
     accuracy: SideBySide | None
     agreement: SideBySide | None
     grouped_agreement: SideBySide | None
+    persons: Mapping[PhotoMeasure, int]
     truth: TrueLabels
     has_groups: bool
 
@@ -96,7 +116,7 @@ class PhotoScores:
         if not self.has_groups:
             return "few_photos"
         for counts in (self.accuracy, self.grouped_agreement):
-            if counts and counts.photos >= setup.min_count:
+            if counts and self.persons[counts.measure] >= setup.min_count:
                 return counts
         return "few_labels"
 
@@ -109,6 +129,8 @@ class PhotoScores:
         """
         if counts := self.accuracy or self.agreement:
             lines = [figures_text(counts), *remarks_on(counts)]
+            if OWN_IS_AHEAD in lines:
+                lines.append(HOW_TO_TRAIN_ALONE)
         else:
             lines = ["there are no scores, because no photo has a label or a guess", HOW_TO_GET_ACCURACY]
         lines += [*self._on_test_photos(), unconfirmed_text(unconfirmed)]
@@ -124,6 +146,12 @@ class PhotoScores:
         if truth.skipped and self.accuracy:
             skipped = number_of(truth.skipped, "skipped test photos")
             lines.append(f"The accuracy leaves out {skipped}. If you have skipped hard ones, it is too high.")
+        if truth.lacking:
+            lacking = number_of(truth.lacking, "test photos")
+            lines.append(
+                f"Not counted: {lacking} with a class that this run lacks. If a class has a new name, move its labels "
+                "on the review page. They then count only in runs with the new name."
+            )
         if truth.picked:
             picked = number_of(truth.picked, "labelled test photos")
             lines.append(f"Not counted: {picked} after too many skipped ones. Label them in the page's order.")
@@ -138,7 +166,7 @@ class PhotoScorer:
         lesson: that of ``collection.training``.
         groups: those of the same photos. There may be none.
         test_labels: the classes that the owner has given to test photos, by their indices in ``collection.held_out``.
-            The review must offer them in that order.
+            The review must offer them in that order. A class that the run lacks is ``NO_CLASS``.
     """
 
     collection: Collection
@@ -163,6 +191,10 @@ class PhotoScorer:
             accuracy=_counted("accuracy", self._predictions(held_out, shared), true_classes),
             agreement=_counted("agreement", of_training, guesses),
             grouped_agreement=_counted("agreement", of_training, grouped_guesses),
+            persons={
+                "accuracy": held_out.persons.count(true_classes != NO_CLASS),
+                "agreement": training.persons.count(grouped_guesses != NO_CLASS),
+            },
             truth=truth,
             has_groups=bool(self.groups),
         )

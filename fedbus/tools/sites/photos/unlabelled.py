@@ -39,7 +39,8 @@ def check_labelled(source: SiteSource, setup: SiteSetup) -> None:
         # A table in the folder may name only some of its photos.
         total = sum(has_image_suffix(file.path.name) for file in files_below(setup.data)) or total
     if 2 * classes.total() < total:
-        labelled = f"and labels for only {classes.total():,}" if classes else "and no labels"
+        # A run with a teacher knows the classes, so it may find more labels. A count here would contradict that one.
+        labelled = "most of them without a label" if classes else "and no labels"
         message = f"{setup.data} has {number_of(total, 'photos')}, {labelled}"
         raise SiteProblemError("no_labels", message, hint=ASK_FOR_A_TEACHER)
 

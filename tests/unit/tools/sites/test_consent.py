@@ -17,6 +17,7 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.data.tables.schema import CategoryColumn, NumberColumn
+from fedbus.tools.cli.shared.console import console
 from fedbus.tools.cli.sites.site_studies import approve, refuse, studies
 from fedbus.tools.sites.audit import SENT_LOG
 from fedbus.tools.sites.audit_text import audit_lines
@@ -331,3 +332,12 @@ def test_tasks_and_models_are_counted_apart_and_anew_for_each_approval() -> None
         consent.admit_model(started, 0, ANY_REF)
     assert [consent.why_waiting(has_usable_data=usable) for usable in (False, True)] == ["undecided"] * 2
     assert [approved().why_waiting(has_usable_data=usable) for usable in (False, True)] == ["held_back", None]
+
+
+def test_the_list_of_studies_keeps_a_name_in_one_line(capsys, monkeypatch) -> None:
+    monkeypatch.setattr(console, "_width", 64)
+    name = "run-20270109-155113-7b02"
+    BOOK.enter(Request(name=name, by="the coordinator", digest=name, lines=[]))
+    BOOK.note_progress(name, "waits for the next round")
+    studies()
+    assert capsys.readouterr().out.splitlines()[1].startswith(f"{name} ")

@@ -63,7 +63,10 @@ def test_the_report_is_about_the_newest_model_and_has_no_other_score(view):
         ("2 sites", "accuracy", "80", "55.0%", "85.0%", "87.5%"),
     ]
     gain, caveat, _advice, unconfirmed, without = absences(report)
-    assert gain == "In accuracy, the shared model is 32.5 points above the teacher, and within chance of the own model."
+    assert gain == (
+        "In accuracy, the shared model is 32.5 points above the teacher. "
+        "There are too few test photos to tell whether the shared model beats the own model."
+    )
     assert caveat.startswith("Agreement is not accuracy")
     assert unconfirmed.endswith(": fine.")
     assert without.startswith("porto has no scores: it has too few photos")

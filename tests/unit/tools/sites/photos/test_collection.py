@@ -251,6 +251,7 @@ def test_a_labelling_tools_table_gives_labels(
     assert len(training) == count
     assert labels_by_file(training) == {"photo-0000.png": "red", "my photo (1).png": "lime", "photo-0002.png": "blue"}
     assert "1 photo whose labels name none of the run's classes: lemon" in caplog.text
+    assert "change its cells in the table" in caplog.text
     assert "gone.png (there is no such file" in caplog.text
 
 

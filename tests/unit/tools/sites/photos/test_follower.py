@@ -192,3 +192,36 @@ async def test_added_photos_that_fill_no_group_do_not_end_the_run_for_the_site(
         bern.data.changes += 1
         await wait_for(lambda: bern.run.takes_part)
         assert (await bern.sums_for(task)).photos == 16
+
+
+async def test_a_round_waits_for_a_small_site_that_reads_new_photos(
+    bern: PhotoSite, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    for file in sorted((tmp_path / "photos").iterdir())[7:]:
+        file.unlink()
+    async with bern.following():
+        await bern.has_sent("joined", "few_photos")
+        write_photos(tmp_path / "photos", [7])
+        bern.data.changes += 1
+        await bern.has_sent("joined", "few_photos", "joined", "few_photos")
+        write_photos(tmp_path / "photos", range(8, 24))
+        bern.data.changes += 1
+        await wait_for(lambda: bern.run.takes_part)
+    assert bern.sent == ["joined", "few_photos", "joined", "few_photos", "joined"]
+    assert caplog.text.count("has enough photos now") == 1
+
+
+async def test_the_log_says_where_labels_come_from_and_how_to_keep_those_of_a_renamed_class(
+    bern: PhotoSite, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    write_photos(tmp_path / "photos", range(24, 27), in_class_folders=True)
+    write_photos(tmp_path / "photos/test", range(27, 33), in_class_folders=True)
+    write_photos(tmp_path / "photos/crimson", [33])
+    async with bern.following():
+        await bern.sums_for(bern.assign(1))
+        label_in_csv(tmp_path, range(4))
+        await bern.sums_for(bern.assign(2))
+    assert "has 34 photos: 28 for training and 6 test photos" in caplog.text
+    assert "Your folders or tables label 3 training photos and 6 test photos" in caplog.text
+    assert "7 labels from you: 3 from folders or tables, and 4 from the review" in caplog.text
+    assert "crimson. If a class has a new name, rename its folders" in caplog.text

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 import httpx2
 import pytest
 
+from fedbus.agents.core.labels.teaching import NO_CLASS
 from fedbus.agents.runtime.web import listening
 from fedbus.bus.process.tasks import background
 from fedbus.tools.cli.datasets.review import review_list
@@ -130,7 +131,7 @@ def test_labels_outlast_a_renamed_class_and_the_csv_file_moves_them(site: Site) 
     site.edit({1: "pear", 4: "pear", 2: "leek", TRAINING + 1: "pear"})
     site.review = site.review_for("second")
     site.photos = collection_of(site.folder, ("fig", "Leek", "quince", "apple"))
-    assert site.labels() == ({2: 1}, {})
+    assert site.labels() == ({2: 1}, {1: NO_CLASS})
     (note,) = site.notes
     assert "3 of your labels for classes that this run lacks: pear" in note
     site.file.write_text(site.file.read_text().replace("pear", "quince"))
@@ -195,6 +196,14 @@ async def test_the_journal_gets_no_token_but_the_command_prints_it(
         assert "token=" not in caplog.text
         review_list(site.file)
         assert (await review_at(capfd.readouterr().out.split()[4])).status_code == 200
+
+
+async def test_the_log_asks_for_no_more_labels_than_photos(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+    training = site.photos.training
+    seven = replace(training, ids=training.ids[:7], files=training.files[:7], answers=training.answers[:7])
+    site.review.labels(replace(site.photos, training=seven))
+    async with site_page(site.folder, caplog):
+        assert "first: label up to 7 photos" in caplog.text
 
 
 async def test_the_log_promises_no_round_of_a_run_that_is_over(site: Site, caplog: pytest.LogCaptureFixture) -> None:

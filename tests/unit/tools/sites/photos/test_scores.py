@@ -1,14 +1,17 @@
 """A site scores three models on the same photos, calls only random true labels accuracy, and sends four counts."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 import pytest
 
+from fedbus.agents.core.labels.teaching import NO_CLASS
 from fedbus.agents.core.schemas.events import UserEvaluated
 from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.agents.core.schemas.side_by_side import SideBySide
 from fedbus.class_sums.groups import Group
+from fedbus.data.person_counts import Persons
 from fedbus.tools.sites.learner import SiteSetup
 from fedbus.tools.sites.photos.collection import Collection, Photos
 from fedbus.tools.sites.photos.scores import PhotoScorer, random_sample
@@ -31,11 +34,12 @@ def photos(count, *, in_folders=False, is_rejected=False):
     return Photos(Path("photos"), ids, ids, labels, features, answers, CLASSES)
 
 
-def scores_of(training, held_out, *, grouped=30, reviewed=(), tested=()):
+def scores_of(training, held_out, *, grouped=30, reviewed=(), tested=(), renamed=()):
     lesson = training.teaching.after({photo: photo % 3 for photo in reviewed})
     groups = [Group(np.arange(grouped), np.zeros(4), 1.0)] if grouped else []
     collection = Collection(training, held_out, None, lambda _: b"")
-    return PhotoScorer(collection, lesson, groups, {photo: photo % 3 for photo in tested}).scores(RIGHT)
+    labels = {photo: NO_CLASS if photo in renamed else photo % 3 for photo in tested}
+    return PhotoScorer(collection, lesson, groups, labels).scores(RIGHT)
 
 
 def sent(scores, setup=SETUP):
@@ -56,7 +60,34 @@ def test_true_labels_of_held_out_photos_give_the_accuracy():
 
 
 def test_a_difference_on_few_photos_is_within_chance():
-    assert "within chance of the teacher" in scores_of(photos(30), photos(30), tested=range(12)).lines()[1]
+    _, remark = scores_of(photos(30), photos(30), tested=range(12)).lines()
+    assert remark.endswith("too few test photos to tell whether the shared model beats the teacher or the own model.")
+
+
+def test_an_owner_whose_own_model_is_ahead_gets_advice():
+    counts = SideBySide(measure="accuracy", photos=40, teacher=4, own=21, shared=16)
+    scores = replace(scores_of(photos(30), photos(40, in_folders=True)), accuracy=counts)
+    _, comparison, reason, alone = scores.lines()
+    assert comparison == (
+        "In accuracy, the shared model is 30.0 points above the teacher. "
+        "There are too few test photos to tell whether the shared model beats the own model."
+    )
+    assert "mix of classes" in reason
+    assert "fedbus demo --data" in alone
+
+
+def test_a_label_of_a_class_that_the_run_lacks_is_no_skip():
+    scores = scores_of(photos(30), photos(20), tested=range(20), renamed=range(0, 20, 3))
+    assert (sent(scores).photos, scores.truth.skipped, scores.truth.picked) == (13, 0, 0)
+    assert scores.lines()[-1].startswith("Not counted: 7 test photos with a class that this run lacks.")
+
+
+def test_the_minimum_counts_persons_if_the_site_knows_them():
+    of_nine = replace(photos(30, in_folders=True), persons=Persons(np.arange(30) % 9))
+    of_ten = replace(of_nine, persons=Persons(np.arange(30) % 10))
+    assert sent(scores_of(of_ten, of_ten)).measure == "accuracy"
+    assert sent(scores_of(of_ten, of_nine)).measure == "agreement"
+    assert sent(scores_of(of_nine, of_nine)) == "few_labels"
 
 
 def test_the_labels_of_a_review_give_only_agreement():
