@@ -25,6 +25,14 @@ _TILES = {
     "MT_Uneven": "uneven tile",
 }
 _SOURCES = ("amazon", "dslr", "webcam")
+_LEAVES = {
+    "Tomato leaf": "healthy tomato leaf",
+    "Tomato Early blight leaf": "tomato leaf with early blight",
+    "Tomato leaf late blight": "tomato leaf with late blight",
+    "Tomato Septoria leaf spot": "tomato leaf with septoria",
+    "Tomato leaf bacterial spot": "tomato leaf with bacterial spot",
+    "Tomato mold leaf": "tomato leaf with mould",
+}
 _OF_A_DOMAIN = 125
 _FLOWERS = {"roses": "rose", "sunflowers": "sunflower", "tulips": "tulip"}
 
@@ -127,6 +135,12 @@ def _cameras(clone: Path) -> tuple[Photos, Photos]:
     return _halves(dict(chain.from_iterable(zip(*(photos.items() for photos in by_source), strict=False))))
 
 
+def _leaves(clone: Path) -> tuple[Photos, Photos]:
+    """PlantDoc by Singh et al. 2020: tomato leaves from the web, healthy or with one of five diseases."""
+    files = (file for folder in _LEAVES for file in clone.glob(f"*/{folder}/*.jpg"))
+    return _halves(shuffled(files, lambda photo: _LEAVES[photo.parent.name]))
+
+
 def office_domains(clones: Path) -> list[tuple[Photos, Photos]]:
     """Gong et al. 2012: ten office things from four sources. Return the training and the test photos of each."""
     clone = FURTHER_SETS["cameras"].clone_in(clones)
@@ -142,5 +156,8 @@ SETS = {
     "tiles": PhotoSet("abin24/Magnetic-tile-defect-datasets.", _tiles, 240, 180),
     "flowers": PhotoSet("Oldpel/flower_photos", _flowers, 200, 200),
 }
-FURTHER_SETS = {"cameras": PhotoSet("ChristophRaab/Office_Caltech_DA_Dataset", _cameras, 220, 150, is_tuned=True)}
+FURTHER_SETS = {
+    "cameras": PhotoSet("ChristophRaab/Office_Caltech_DA_Dataset", _cameras, 220, 150, is_tuned=True),
+    "leaves": PhotoSet("pratikkayal/PlantDoc-Dataset", _leaves, 280, 200),
+}
 """These are measured only on request."""

@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from statistics import fmean
+from typing import NamedTuple
 
 import numpy as np
 from rich.console import Console
@@ -19,7 +20,7 @@ from rich.table import Table
 
 from benchmarks.common import write
 from benchmarks.labels.encoded import Encoded, encoded
-from benchmarks.labels.sets import SETS, office_domains
+from benchmarks.labels.sets import FURTHER_SETS, SETS, office_domains
 from benchmarks.labels.teaching import Floats, Indices
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
@@ -33,7 +34,16 @@ DIRICHLET = 0.5
 FEW, MORE = 10, 20
 """Each owner labels so many photos."""
 OFFICE = "Office-Caltech"
+_COLUMNS = (*SETS, OFFICE, "leaves")
 Rows = dict[str, list[float]]
+
+
+class Entry(NamedTuple):
+    """A head in a row of the table. ``mix`` are the classes of a site's photos, if their frequencies shall count."""
+
+    row: str
+    head: Floats
+    mix: Indices | None = None
 
 
 class Site:
@@ -74,51 +84,59 @@ def dealt(truth: Indices, sites: int, random: np.random.Generator) -> list[Indic
     return [random.permutation(np.flatnonzero(owners == site)) for site in np.unique(owners)]
 
 
-def heads_of(photos: Encoded, owned: Sequence[Indices]) -> Iterator[tuple[str, Floats]]:
+def heads_of(photos: Encoded, owned: Sequence[Indices]) -> Iterator[Entry]:
     """Yield the rows of the table with their heads. A row with several heads gets the mean of their scores."""
     sites = [Site(photos, own) for own in owned]
-    yield "the teacher", taught_head(None, photos.teacher, photos.classes)
+    yield Entry("the teacher", taught_head(None, photos.teacher, photos.classes))
     for labels in (0, FEW, MORE):
-        yield f"{labels} labels each", shared_head(photos, sites, [labels] * len(sites))
-        for site in sites:
-            yield f"{labels} labels, each site alone", site.local_head(labels)
+        shared = shared_head(photos, sites, [labels] * len(sites))
+        yield Entry(f"{labels} labels each", shared)
+        for site, own in zip(sites, owned, strict=True):
+            alone = site.local_head(labels)
+            yield Entry(f"{labels} labels, each site alone", alone)
+            if labels == FEW:
+                yield Entry(f"{labels} labels each, on a site's own mix", shared, photos.truth[own])
+                yield Entry(f"{labels} labels alone, on its own mix", alone, photos.truth[own])
     for site in sites:
-        yield f"{FEW} labels, alone with the teacher's logits", shared_head(photos, [site], [FEW], group_size=1)
+        yield Entry(f"{FEW} labels, alone with this head", shared_head(photos, [site], [FEW], group_size=1))
     at_every_second = [FEW * (number % 2) for number in range(len(sites))]
-    yield f"{FEW} labels at half of the sites", shared_head(photos, sites, at_every_second)
-    yield f"{FEW} labels each, without groups", shared_head(photos, sites, [FEW] * len(sites), group_size=1)
+    yield Entry(f"{FEW} labels at half of the sites", shared_head(photos, sites, at_every_second))
+    yield Entry(f"{FEW} labels each, without groups", shared_head(photos, sites, [FEW] * len(sites), group_size=1))
     pooled = np.concatenate(owned)
     true_weights = np.eye(len(photos.classes))[photos.truth[pooled]]
-    yield "all true labels, pooled", weighted_head(photos.features[pooled], true_weights)
+    yield Entry("all true labels, pooled", weighted_head(photos.features[pooled], true_weights))
 
 
-def heads_of_many(photos: Encoded, owned: Sequence[Indices]) -> Iterator[tuple[str, Floats]]:
-    """Yield the rows for the same photos at many sites, of which some have too few to send anything."""
+def head_of_many(photos: Encoded, owned: Sequence[Indices]) -> Entry:
+    """Return the row for the same photos at many sites, of which some have too few to send anything."""
     sites = [Site(photos, own) for own in owned]
-    for labels in (0, FEW):
-        yield f"{MANY_SITES} sites, {labels} labels each", shared_head(photos, sites, [labels] * len(sites))
+    return Entry(f"{MANY_SITES} sites, {FEW} labels each", shared_head(photos, sites, [FEW] * len(sites)))
 
 
-def scored(photos: Encoded, trained: int, heads: Iterator[tuple[str, Floats]]) -> dict[str, Rows]:
+def scored(photos: Encoded, trained: int, entries: Iterator[Entry]) -> dict[str, Rows]:
     """Return the accuracies and the balanced accuracies on the photos after the first ``trained``."""
     truth = photos.truth[trained:]
+    classes = np.unique(truth)
     tables: dict[str, Rows] = defaultdict(lambda: defaultdict(list))
-    for row, head in heads:
+    for row, head, mix in entries:
         is_right = (photos.features[trained:] @ head.T).argmax(axis=1) == truth
-        tables["accuracy"][row].append(100 * is_right.mean())
-        tables["balanced"][row].append(100 * fmean(is_right[truth == label].mean() for label in np.unique(truth)))
+        by_class = [100 * is_right[truth == label].mean() for label in classes]
+        frequencies = [np.count_nonzero((truth if mix is None else mix) == label) for label in classes]
+        tables["accuracy"][row].append(fmean(by_class, frequencies))
+        if mix is None:
+            tables["balanced"][row].append(fmean(by_class))
     return tables
 
 
 def measure_set(name: str, clones: Path, seeds: int) -> dict[str, Rows]:
     """Return the figures of a set whose photos are dealt to the sites."""
-    train, test = SETS[name].photos(clones)
+    train, test = (SETS | FURTHER_SETS)[name].photos(clones)
     photos = encoded(train | test)
 
-    def heads() -> Iterator[tuple[str, Floats]]:
+    def heads() -> Iterator[Entry]:
         for random in map(np.random.default_rng, range(seeds)):
             yield from heads_of(photos, dealt(photos.truth[: len(train)], SITES, random))
-            yield from heads_of_many(photos, dealt(photos.truth[: len(train)], MANY_SITES, random))
+            yield head_of_many(photos, dealt(photos.truth[: len(train)], MANY_SITES, random))
 
     return scored(photos, len(train), heads())
 
@@ -132,12 +150,12 @@ def measure_office(clones: Path) -> dict[str, Rows]:
 
 
 def print_table(title: str, by_set: dict[str, dict[str, float]]) -> None:
-    """Print a column for each set. The mean leaves out Office-Caltech."""
+    """Print a column for each set. The mean is that of the six usual ones."""
     table = Table(title, *by_set, "mean")
     for row in next(iter(by_set.values())):
-        values = [rows[row] for name, rows in by_set.items() if name != OFFICE] or [by_set[OFFICE][row]]
+        values = [rows[row] for name, rows in by_set.items() if name in SETS]
         cells = [f"{rows[row]:.1f}" if row in rows else "" for rows in by_set.values()]
-        table.add_row(row, *cells, f"{fmean(values):.1f}")
+        table.add_row(row, *cells, f"{fmean(values):.1f}" if values else "")
     Console(width=140).print(table)
 
 
@@ -145,7 +163,7 @@ def main() -> None:
     """Measure the sets, and print the accuracy and the balanced accuracy."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("clones", type=Path)
-    parser.add_argument("--sets", nargs="+", choices=[*SETS, OFFICE], default=[*SETS, OFFICE])
+    parser.add_argument("--sets", nargs="+", choices=_COLUMNS, default=_COLUMNS)
     parser.add_argument("--seeds", type=int, default=3)
     arguments = parser.parse_args()
     tables: dict[str, dict[str, dict[str, float]]] = defaultdict(dict)

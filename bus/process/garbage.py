@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import atexit
-import ctypes
 import gc
-import sys
+
+from fedbus.bus.process.systems import trim_heap
 
 THRESHOLD = 20_000
 """Number of new objects after which Python searches for garbage. Its default is 700 or 2,000."""
@@ -35,5 +35,4 @@ def keep_freed_memory() -> None:
 def return_freed_memory() -> None:
     """Give unused memory back to the system, after a step that has needed much. glibc would keep it for the process."""
     gc.collect()
-    if sys.platform == "linux" and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)):
-        trim(0)
+    trim_heap()

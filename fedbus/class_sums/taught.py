@@ -121,7 +121,8 @@ def taught_head(total: TaughtSums | None, teacher: CaptionTeacher, classes: Sequ
     # Only the sites' weights relative to each other matter, so each photo counts once on average.
     sums = _scaled(total.sums, total.photos / weight)
     standing = total.kept / weight
-    reliance = standing * standing
+    # A teacher that is wrong about a quarter of the photos keeps less than half of its weight.
+    reliance = standing * standing * standing
     regression = _regression(sums)
     head = _OF_TEACHER * reliance * _teacher_head(teacher, classes, sums) + _OF_REGRESSION * (1 - reliance) * regression
     if teacher.has_catch_all:

@@ -25,6 +25,8 @@ from fedbus.bus.process.temporary_folders import remove_left_behind, temporary_f
 
 raises = TestCase().assertRaisesRegex
 AT_SITES = {"helper", "site join", "site studies", "site approve", "site refuse", "site audit"}
+FOR_OWNERS = {"data": "data labels review", "model": "model predict"}
+"""Of these groups, a site has one command."""
 
 
 def output_of(line: str) -> tuple[object, str]:
@@ -41,14 +43,14 @@ def check_each_command_works_or_names_wsl() -> None:
     from fedbus.tools.cli import main
     from fedbus.tools.cli.sites import site
 
-    commands = {name for names in main.COMMANDS.values() for name in names} - {"site"}
+    commands = {name for names in main.COMMANDS.values() for name in names} - {"site", *FOR_OWNERS}
     commands |= {f"site {name}" for names in site.COMMANDS.values() for name in names}
-    for command in ("", "site", *AT_SITES):
+    for command in ("", "site", *AT_SITES, *FOR_OWNERS.values()):
         for option in ("--help", "--help-all"):
             code, text = output_of(f"{command} {option}")
             assert not code, text
     refused = [f"{command} {rest}" for command in commands - AT_SITES for rest in ("", "--help", "start -o x")]
-    for line in (*refused, "site audit lyon", "dashboard"):
+    for line in (*refused, "site audit lyon", "dashboard", "model export x", "data prepare x", "data labels run x"):
         code, text = output_of(line)
         assert (code, text.count("\n"), "WSL 2" in text) == (1, 2, True), text
 

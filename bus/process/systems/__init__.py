@@ -41,6 +41,7 @@ handling_stop_signals = _system.handling_stop_signals
 prepare_child = _system.prepare_child
 set_cpu_timer = _system.set_cpu_timer
 start_child = _system.start_child
+trim_heap = _system.trim_heap
 
 # The account, the terminal and the network
 account_id = _system.account_id

@@ -262,6 +262,15 @@ def handling_stop_signals(loop: AbstractEventLoop, handle: Callable[[], None]) -
             loop.remove_signal_handler(number)
 
 
+def trim_heap() -> None:
+    """Give the C library's freed memory back to the system. Only glibc needs that, and has the function."""
+    # Imported here, because every command loads this module.
+    import ctypes
+
+    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+        trim(0)
+
+
 def account_id() -> str:
     """Return the system's identifier for the account that runs this process."""
     return str(os.getuid())

@@ -271,6 +271,10 @@ def handling_stop_signals(loop: AbstractEventLoop, handle: Callable[[], None]) -
         yield
 
 
+def trim_heap() -> None:
+    """Do nothing, because the heap returns large blocks by itself."""
+
+
 def account_id() -> str:
     """Return the account's security identifier."""
     return api.account_sid()
