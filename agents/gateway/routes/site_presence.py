@@ -14,12 +14,13 @@ from collections import Counter
 from datetime import UTC, datetime
 from typing import Literal
 
-from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
+from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen, UpdateRejected, UserEvaluated
 from fedbus.agents.core.schemas.real_users import Problem, SiteState, SiteStatus
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.tasks import background
+from fedbus.bus.schemas.invitations import invited_sites
 from fedbus.bus.schemas.values import Ref
 
 RECENT_S = 4 * SITES_EVERY_S
@@ -154,12 +155,24 @@ class SitePresence:
         excuses = [excuse for run in runs for excuse in run.excuses(self._why_absent, time.monotonic())]
         for event in excuses:
             try:
+                if await self._misses_revocation(event):
+                    continue
                 # After a conflict, the site's own release counts, or the excuse of another gateway.
                 with contextlib.suppress(ConflictingEventError):
                     await self._bus.publish(event)
             except FedbusError as error:
                 log.warning("cannot go on without %s: %s", event.user, error.message, extra={"run": event.run})
                 return
+
+    async def _misses_revocation(self, excuse: UpdateRejected | UserEvaluated) -> bool:
+        """Return whether the site was revoked after the last look at the tokens. Its sums would stay in the model."""
+        if not isinstance(excuse, UpdateRejected) or not self._invited().get(excuse.user):
+            return False
+        try:
+            records = await self._bus.tokens.all()
+        except TimeoutError:
+            return True
+        return invited_sites(records, datetime.now(UTC)).get(excuse.user) is False
 
 
 def _state_name(*, is_valid: bool, is_connected: bool) -> Literal["revoked", "connected", "away"]:
