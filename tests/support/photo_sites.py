@@ -32,6 +32,8 @@ PERIOD = 12
 """Photo number ``n`` has the class ``n % 3``. The last three of each twelve have the rare colour."""
 TEACHER_ACCURACY = 0.75
 _NOISE = 8
+_GRAIN = 12
+"""With less, a site would take some photos for copies of each other."""
 _SCALE, _BIAS = 30.0, -10.0
 
 
@@ -50,7 +52,7 @@ def photo(number: int) -> NDArray[np.uint8]:
     """Return the pixels. No two photos are equal."""
     colour = _COLOURS[number % len(CLASSES) + len(CLASSES) * is_rare(number)]
     random = np.random.default_rng(number)
-    noise = random.normal(0, _NOISE, 3) + random.normal(0, _NOISE, (SIDE, SIDE, 3))
+    noise = random.normal(0, _NOISE, 3) + random.normal(0, _GRAIN, (SIDE, SIDE, 1))
     pixels: NDArray[np.uint8] = (colour + noise).clip(0, 255).astype(np.uint8)
     return pixels
 
