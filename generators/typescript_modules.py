@@ -82,6 +82,7 @@ from fedbus.statistics.fit_settings import OF_AVERAGING
 from fedbus.statistics.fits.families import family_named
 from fedbus.statistics.fits.formula import MISSING
 from fedbus.tools.analysis.report.class_text import UNEVEN_RATIO
+from fedbus.tools.analysis.report.side_by_side_text import ROUNDS_CAVEAT
 from fedbus.tools.dashboard.data_folder import ID, Entry
 from fedbus.tools.dashboard.data_jobs import JobStatus
 from fedbus.tools.dashboard.form_advice import FIELD_CHOICES, FIELD_LABELS
@@ -294,6 +295,7 @@ MODULES = {
                 {
                     "on_agreement": f"{AGREEMENT_CAVEAT} {HOW_TO_GET_ACCURACY}",
                     "own_is_ahead": OWN_IS_AHEAD,
+                    "on_rounds": ROUNDS_CAVEAT,
                     "unconfirmed": UNCONFIRMED,
                 },
             ),

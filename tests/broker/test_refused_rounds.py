@@ -75,7 +75,7 @@ async def test_a_round_that_ran_had_been_started_before_also_when_the_run_is_com
     assert result.exit_code == 1
     assert result.stdout.splitlines() == ["round 1 of shop was started before"]
     assert result.stderr.splitlines() == [
-        "shop has ended: completed. Continue with its model: fedbus run start --from shop"
+        "shop has ended: completed; continue with its model: fedbus run start --from shop"
     ]
     for number in (2, 4):
         result = await asyncio.to_thread(CliRunner().invoke, app, ["round", "start", RUN, "--round", str(number)])

@@ -41,8 +41,8 @@ async def test_the_form_starts_the_run_and_a_double_click_one_further_round(chro
         await page.get_by_role("button", name="Start the run").click()
         await expect(page.locator("#about-classes")).to_contain_text("looks like a heading")
         await classes.fill("rust: red\nlime\nblue")
+        await page.get_by_label("Name of the run").fill("parts")
         await page.get_by_text("More settings").click()
-        await page.get_by_label("Name", exact=True).fill("parts")
         await expect(page.locator("#command")).to_contain_text("--name parts --sites bern,lyon,oslo --classes")
         assert await problems_of(page) == []
         await page.get_by_role("button", name="Start the run").click()

@@ -28,6 +28,16 @@ async def test_the_report_shows_three_models_and_no_curve(chromium: Browser, vie
         await page.goto(report.as_uri())
         await page.evaluate(AXE.read_text())
         accuracy, agreement = (page.locator(f"[data-measure={name}]") for name in ("accuracy", "agreement"))
+        await go(page, f"runs/{RUN}")
+        await expect(page.locator("#rounds tbody tr")).to_have_text(
+            [
+                re.compile(r"Round 2 Accuracy 80 photos87.5%85.0%55.0%2 sites3 / 3"),
+                "Agreement 100 photos90.0%99.0%80.0%1 site",
+                re.compile(r"Round 1 Accuracy 80 photos92.5%85.0%55.0%2 sites3 / 3"),
+                "Agreement 100 photos90.0%99.0%80.0%1 site",
+            ]
+        )
+        await expect(page.locator("#rounds")).to_contain_text("Labels and photos differ between rounds")
         for view, shared in (("", "87.5%"), ("/rounds/1", "92.5%")):
             await go(page, f"runs/{RUN}{view}")
             await expect(accuracy.locator("li")).to_have_text(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -35,6 +36,9 @@ async def test_each_model_is_a_result_and_the_next_comes_on_request(
     start = f"run start --name parts --sites all --classes {','.join(CLASSES)} --model siglip --start-round"
     assert "make the next model with: fedbus round start parts" in await laptop.run(*start.split())
     assert "the model of round 1 is ready" in await laptop.run("watch", "parts")
+    sites = await laptop.run("site", "list", COLUMNS="200")
+    assert re.search(r"bern .* 1 open", sites)
+    assert "run start" not in sites
     assert "round 2 of parts started" in await laptop.run("round", "start", "parts")
     last_line = (await laptop.run("watch", "parts", "--json")).splitlines()[-1]
     assert json.loads(last_line)["event"]["data"]["round"] == 2

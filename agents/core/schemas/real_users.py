@@ -288,6 +288,7 @@ class SiteState(Frozen):
     budget: SiteBudget | None = optional(None, "only if it has a privacy budget")
     undecided: int = optional(0, "number of open runs that it has yet to approve or refuse", ge=0)
     declined: int = optional(0, "number of open runs that it has refused", ge=0)
+    joined: int = optional(0, "number of its other open runs", ge=0)
 
     @property
     def status(self) -> SiteStatus:
@@ -322,9 +323,10 @@ class SiteState(Frozen):
 
     @property
     def studies_in_words(self) -> str:
-        """How many open runs lack its approval, or an empty text."""
-        counts = {"to decide": self.undecided, "refused": self.declined}
-        return ", ".join(f"{count} {what}" for what, count in counts.items() if count)
+        """How many open runs it has joined, has yet to decide on, and has refused."""
+        counts = {"open": self.joined, "to decide": self.undecided, "refused": self.declined}
+        parts = [f"{count} {what}" for what, count in counts.items() if count]
+        return ", ".join(parts) or "none"
 
 
 class SiteRuns(Frozen):

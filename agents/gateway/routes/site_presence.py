@@ -59,9 +59,9 @@ class SitePresence:
         return self.statuses.get(site) or SiteStatus()
 
     def _states(self, connected: set[str]) -> list[SiteState]:
-        """Return the state of each invited site, with the numbers of runs that it has yet to approve or has refused."""
+        """Return the state of each invited site, with the numbers of its open runs."""
         runs = self._driver.runs.attendance.values()
-        runs_with_problem = Counter((site, problem) for run in runs for site, problem in run.problems.items())
+        open_runs = Counter((site, _standing(problem)) for run in runs for site, problem in run.problems.items())
         refused = self._driver.access.versions.refused_sites
         expired = self._driver.access.table.expired_sites(datetime.now(UTC))
         return [
@@ -73,8 +73,9 @@ class SitePresence:
                 summary=self.summaries.get(site),
                 withheld=self.status_of(site).withheld,
                 budget=self.status_of(site).budget,
-                undecided=runs_with_problem[site, "undecided"],
-                declined=runs_with_problem[site, "declined"],
+                undecided=open_runs[site, "undecided"],
+                declined=open_runs[site, "declined"],
+                joined=open_runs[site, "joined"],
             )
             for site, is_valid in self._invited().items()
         ]
@@ -173,6 +174,11 @@ class SitePresence:
         except TimeoutError:
             return True
         return invited_sites(records, datetime.now(UTC)).get(excuse.user) is False
+
+
+def _standing(problem: Problem | None) -> str:
+    """Return the field of ``SiteState`` that counts a run in which the site has this problem."""
+    return problem if problem in ("undecided", "declined") else "joined"
 
 
 def _state_name(*, is_valid: bool, is_connected: bool) -> Literal["revoked", "connected", "away"]:

@@ -212,7 +212,7 @@ describe('the page “Train at sites”', () => {
   });
 
   test('ticks off a step for invited sites, for connected ones, and for a new run', () => {
-    const earlier = [line('old', 'completed'), line('simulated', 'running', false)];
+    const earlier = [line('old', 'completed'), line('open', 'waiting'), line('simulated', 'running', false)];
     const stages: [SiteState[], RunLine[]][] = [
       [[site('lyon', 'revoked')], earlier],
       [[site('lyon', 'away')], earlier],
@@ -250,7 +250,10 @@ describe('the page “Train at sites”', () => {
     await enter(field('classes'), 'scratch\ndent');
     await click(all('[type=checkbox]')[2]!);
     await submit(one('#photo-sites-form'));
-    expect(server.got('site-runs')).toEqual([{ name: '', classes: 'scratch\ndent', sites: ['bern', 'lyon'] }]);
+    expect([invalid(), server.got('site-runs'), field('name').closest('details')]).toEqual([['name'], [], null]);
+    await enter(field('name'), 'parts');
+    await submit(one('#photo-sites-form'));
+    expect(server.got('site-runs')).toEqual([{ name: 'parts', classes: 'scratch\ndent', sites: ['bern', 'lyon'] }]);
     await wait(700);
     await wait();
     expect([texts('.problem'), field('classes').value]).toEqual([['The hub does not answer.'], 'scratch\ndent']);

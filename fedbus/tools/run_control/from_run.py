@@ -69,6 +69,8 @@ class Successor:
         if self.prepared.config.is_study:
             has_same_plan = isinstance(self.prepared.sources, RunObjects)
             return f"the {'plan' if has_same_plan else 'settings'} of {self.run}"
+        if self.prepared.config.teaches_sites:
+            return f"the classes and the teacher of {self.run}"
         score = ""
         if self.scored:
             score = f" ({criterion_text(self.scored.criterion, self.scored.score, is_named=True)})"

@@ -29,6 +29,7 @@ from fedbus.tools.run_control.accountability import local_user
 from fedbus.tools.run_control.run_lookup import await_event, end_of, events_so_far, find_run, first_event, is_deleted
 from fedbus.tools.run_control.run_setup import NOBODY, Starter, start_run
 from fedbus.tools.run_control.run_sources import AnySources, StoredSources
+from fedbus.tools.run_control.site_restart import how_to_go_on
 
 REFUSAL_S = 3.0
 """Seconds to wait for a labeller to refuse a new run."""
@@ -232,7 +233,7 @@ async def check_round(bus: EventBus, run: str, number: int) -> None:
         # Accept a repeated request. Scripts send it again if they lost the first reply.
         return
     if (reason := state.rejection_reason(number)) is not None:
-        another = f"start another run from its model: fedbus run start --from {run}"
+        another = how_to_go_on(run, state.started.config)
         following = "later rounds start automatically"
         if state.started.config.rounds_on_request:
             following = f"fedbus round start {run} starts the next one"

@@ -85,13 +85,15 @@ def awaited_approvals(states: Sequence[SiteState]) -> Iterator[str]:
 
 
 def without_summaries(states: Sequence[SiteState]) -> Iterator[str]:
-    """Yield what it means that connected sites offer no summary, if there are any."""
+    """Yield what it means that connected sites offer no summary, and how to start a run if one of them has none."""
     connected = [state for state in states if state.state == "connected"]
-    sites = [state.site for state in connected if not (state.summary or state.withheld)]
+    silent = [state for state in connected if not (state.summary or state.withheld)]
+    sites = [state.site for state in silent]
     if sites:
         names = listed(sites, _SHOWN_SITES)
-        chosen = "all" if len(sites) == sum(state.state != "revoked" for state in states) else ",".join(sites)
         yield f"no summary comes from {names}, as is usual with unlabelled photos, or with own code that reads the data"
+    if any(not (state.joined or state.undecided) for state in silent):
+        chosen = "all" if len(sites) == sum(state.state != "revoked" for state in states) else ",".join(sites)
         yield f"unlabelled photos need no schema: fedbus run start --sites {chosen} --classes NAME,NAME --start-round"
 
 

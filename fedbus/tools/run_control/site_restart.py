@@ -6,13 +6,30 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.wording import some_of
 
 
+def how_to_go_on(run: str, config: RunConfig) -> str:
+    """Return the advice for a run that has ended. Only some kinds of run can hand their model on."""
+    command = f"fedbus run start --from {run}"
+    if config.teaches_sites:
+        return (
+            "start a new run with the same classes, for which the sites keep their labels and features: "
+            f"{command} --name NAME --start-round"
+        )
+    if config.is_study or _is_solved_anew(config):
+        return f"start a new run with the same settings: {command}"
+    return f"continue with its model: {command}"
+
+
+def _is_solved_anew(config: RunConfig) -> bool:
+    return config.learning.converges or bool(config.sites and config.sends_sums)
+
+
 def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
     """Return a sentence for each thing that the sites do not take over. A run without sites has none."""
     if new.is_study:
         return ["All analyses begin anew."]
     if new.teaches_sites:
         return ["The sites send their sums again. They keep their labels, features and groups."]
-    if new.learning.converges or (new.sites and new.sends_sums):
+    if _is_solved_anew(new):
         return ["The fit begins anew, with the same schema and settings."]
     if not new.sites:
         return []

@@ -30,7 +30,8 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
         return [*lines, *refusal]
     if not absent:
         return []
-    others = [name for name in view.real_users if name not in absent]
+    able = [name for name, user in view.real_users.items() if not user.has_few_photos]
+    others = [name for name in able if name not in absent]
     config = view.started.config
     needed = max(quorum_of(config.quorum.fraction, view.users), fewest_users(config))
     # If enough sites remain for a round, the run continues by itself. Otherwise, only a new run can do without them.

@@ -72,6 +72,11 @@ class RealUserView:
         return self.joined.reason if self.joined else "it has not joined"
 
     @property
+    def has_few_photos(self) -> bool:
+        """Whether it has too few photos to send anything, and only gets the models."""
+        return self.joined is not None and self.joined.problem == "few_photos"
+
+    @property
     def why_no_scores(self) -> str:
         """Why its newest evaluation has no scores, or an empty text."""
         problem = self.evaluations[max(self.evaluations)].problem if self.evaluations else None

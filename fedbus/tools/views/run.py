@@ -198,7 +198,11 @@ class RunView(RunPhase):
         """What each real user owes an open run next, such as "its update of round 2"."""
         if self.finished:
             return {}
-        owed = {name: self._owed_by(user) for name, user in self.real_users.items()}
+        users = {name: user for name, user in self.real_users.items() if not user.has_few_photos}
+        # A site with too few photos holds a round up only if the other sites are too few for it.
+        if self.newest_round and len(users) < self.newest_round.quorum:
+            users = self.real_users
+        owed = {name: self._owed_by(user) for name, user in users.items()}
         return {name: reply for name, reply in owed.items() if reply}
 
     def _owed_by(self, user: RealUserView) -> str:

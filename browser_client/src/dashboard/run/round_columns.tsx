@@ -63,7 +63,7 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
   }
   if (reported.includes('loss')) yield columnOf('loss');
   yield* reported.filter(isNamed).map(columnOf);
-  if (view.pooled.size > 0) yield scoringSitesColumn(view);
+  if (view.pooled.size > 0 && !has.side_by_side) yield scoringSitesColumn(view);
 }
 
 /** Yield the columns that say what went into a round. */

@@ -1,11 +1,12 @@
 /** The table of a run's rounds, newest first. round_columns.tsx chooses the columns with figures. */
-import type { JSX } from 'preact';
+import { Fragment, type JSX } from 'preact';
 import { bestRound, isOutdone, type ScoredRound } from '../../runs/best';
 import { valueIn } from '../../runs/criterion';
 import { chosenModel, hasChoice } from '../../runs/result';
 import type { RoundView } from '../../runs/round_view';
 import { ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
-import type { Score } from '../../schemas/generated/events';
+import type { PooledSideBySide, Score } from '../../schemas/generated/events';
+import { SIDE_BY_SIDE } from '../../schemas/generated/results';
 import { useRunName } from '../context';
 import { capital } from '../format';
 import { metricIn } from '../metric';
@@ -16,10 +17,13 @@ import { roundName, roundRange, thingsOf } from '../run_texts';
 import { useCommands } from './command';
 import { CommandResponse } from './command_response';
 import { roundColumns, showsOwnAccuracy } from './round_columns';
+import { POOL_HEADINGS, PoolCells } from './side_by_side';
 import { RoundMarks, RoundUndo } from './undo';
 
 /** Number of rounds on a page of their table. It is small because keyboard users must tab through each round's link. */
 const ROUNDS_PER_PAGE = 10;
+
+const poolsOf = (round: RoundView): readonly PooledSideBySide[] => round.evaluation?.side_by_side ?? [];
 
 export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
@@ -44,15 +48,22 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const mayUndo = view.has.shared_model && commands.isAllowed;
   const things = thingsOf(view.kind);
   const columns = roundColumns(view, shown);
-  const head = ['Round', ...columns.map(({ heading }) => heading), mayUndo && { text: null, class: 'undo' }];
+  const poolHeadings = view.has.side_by_side ? POOL_HEADINGS : [];
+  const head = [
+    'Round',
+    ...poolHeadings,
+    ...columns.map(({ heading }) => heading),
+    mayUndo && { text: null, class: 'undo' },
+  ];
   const row = (round: RoundView): JSX.Element => (
-    <tr key={round.round}>
-      <th scope="row">
+    <tr>
+      <th scope="row" rowSpan={poolsOf(round).length || undefined}>
         <Link to={{ view: 'round', run: name, round: round.round }}>Round {round.round}</Link>{' '}
         {round.isDropped && <Chip kind="unfinished">dropped</Chip>}
         {view.has.shared_model && <RoundMarks view={view} round={round} />}
         {round.round === chosen?.round && <Chip kind="best">{mark}</Chip>}
       </th>
+      {view.has.side_by_side && <PoolCells pool={poolsOf(round)[0]} />}
       {columns.map(({ cell }) => cell(round))}
       {mayUndo && (
         <td class="undo">
@@ -61,12 +72,25 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
       )}
     </tr>
   );
+  // Accuracy and agreement do not add up, so a round with both has a second row.
+  const furtherRow = (pool: PooledSideBySide): JSX.Element => (
+    <tr key={pool.measure}>
+      <PoolCells pool={pool} />
+      <td colSpan={columns.length} />
+    </tr>
+  );
   return (
     <Card title="Rounds" id="rounds" aside={pager}>
       <CommandResponse commands={commands} />
       <Table label="Rounds" class="rounds" head={head}>
-        {shown.map(row)}
+        {shown.map((round) => (
+          <Fragment key={round.round}>
+            {row(round)}
+            {poolsOf(round).slice(1).map(furtherRow)}
+          </Fragment>
+        ))}
       </Table>
+      {view.has.side_by_side && rounds.length > 1 && <p class="lead">{SIDE_BY_SIDE.on_rounds}</p>}
       {looksOutdone && !passesOverBest && <ChoiceNote view={view} chosen={best} />}
       {showsOwnAccuracy(view) && ownAccuracyByRound(view).size > 0 && (
         <p class="lead">

@@ -8,7 +8,7 @@ import { problemOf } from '../../runs/real_users';
 import { sideBySideOf, type SideBySideResult } from '../../runs/side_by_side';
 import type { PooledSideBySide, SideBySide } from '../../schemas/generated/events';
 import { SIDE_BY_SIDE } from '../../schemas/generated/results';
-import { capital, quantity, shortList } from '../format';
+import { capital, NONE, quantity, shortList } from '../format';
 import { ACCURACY } from '../metric';
 import type { OpenRun } from '../model';
 import { ExternalText, Figure } from '../parts/elements';
@@ -145,6 +145,33 @@ function Unconfirmed({ run, round }: { run: OpenRun; round: number }): JSX.Eleme
     <p id="unconfirmed">
       {SIDE_BY_SIDE.unconfirmed}: <ExternalText>{shortList(names)}</ExternalText>.
     </p>
+  );
+}
+
+/** The headings of `PoolCells`. */
+export const POOL_HEADINGS = ['Measure', ...models.map((model) => capital(MODELS[model])), 'Scored at'];
+
+/** The cells of one measure in the table of rounds. A round has no `pool` until its model is scored. */
+export function PoolCells({ pool }: { pool: PooledSideBySide | undefined }): JSX.Element {
+  if (!pool) {
+    return (
+      <>
+        {POOL_HEADINGS.map((heading) => (
+          <td key={heading}>{NONE}</td>
+        ))}
+      </>
+    );
+  }
+  return (
+    <>
+      <td class="basis">
+        {capital(pool.measure)} <small>{quantity(pool.photos, 'photos')}</small>
+      </td>
+      {models.map((model) => (
+        <td key={model}>{shareText(pool, model)}</td>
+      ))}
+      <td title={pool.users.join(', ')}>{quantity(pool.users.length, 'sites')}</td>
+    </>
   );
 }
 

@@ -90,7 +90,7 @@ function betweenRounds(view: RunView, title: string, obstacles: readonly Obstacl
   if (round.isDropped) return { tone: 'waiting', title, text: asSentence(round.ended), step: 'next-round' };
   const text =
     'Each site gets this model. The owners can correct labels on the page that their site’s log names. ' +
-    'Start the next round when they have done so.';
+    'You cannot see whether they have, so ask them before you start the next round.';
   return { tone: 'done', title, text, obstacles, step: 'next-round' };
 }
 
@@ -157,6 +157,8 @@ function awaitsFirstDevice(view: RunView, { devices }: Presence): boolean {
  * waits for a `withdrawn` site.
  */
 function siteTroubles(view: RunView, { sites }: Presence): string[] {
+  const withGroups = [...view.real_users.values()].filter(({ joined }) => joined?.problem !== 'few_photos');
+  const lacksPhotos = withGroups.length < (currentRound(view)?.quorum || 1);
   return [...view.real_users.values()].flatMap(({ user, joined, withdrawn }) => {
     const connection = sites.get(user) ?? 'connected';
     if (withdrawn) return [];
@@ -164,7 +166,7 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
     if (connection !== 'connected') return `${user} is ${connection}`;
     if (joined === null) return `${user} has not joined`;
     if (joined.problem === 'undecided') return [];
-    if (joined.problem === 'few_photos') return `${user} has too few photos, and only gets the models`;
+    if (joined.problem === 'few_photos') return lacksPhotos ? `${user} has too few photos` : [];
     if (joined.problem === 'declined') return `${user} has refused the study`;
     if (joined.problem === 'inexact' && view.has.study) return `${user} waits for its operator`;
     if (joined.problem === 'inexact') return `${user} has small cells or doubtful values`;

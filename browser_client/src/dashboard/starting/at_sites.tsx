@@ -4,7 +4,6 @@
  */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
-import { isOpen } from '../../gateway/responses';
 import { literal, record, text } from '../../schemas/checks';
 import { WITHHELD } from '../../schemas/generated/events';
 import type { SiteState } from '../../schemas/generated/gateway';
@@ -125,16 +124,16 @@ const Commands = ({ text, hasBudget }: { text: string; hasBudget: boolean }): JS
 );
 
 /**
- * Return the runs at sites, except those that were already over when this view opened. Listing only open runs would
- * miss a run that is solved from the sites' sums, because that can end within seconds.
+ * Return the runs at sites that have started since this view opened. An earlier run can stay open for weeks, and a new
+ * one that is solved from the sites' sums can end within seconds, so their states tell nothing.
  */
 function useStartedRuns(): readonly string[] {
   const { runList } = useModel();
-  const endedBefore = useRef<ReadonlySet<string> | null>(null);
+  const earlier = useRef<ReadonlySet<string> | null>(null);
   if (runList === null) return [];
-  endedBefore.current ??= new Set(runList.filter((line) => !isOpen(line)).map(({ run }) => run));
+  earlier.current ??= new Set(runList.map(({ run }) => run));
   const atSites = runList.filter((line) => line.is_at_sites).map(({ run }) => run);
-  return atSites.filter((run) => !endedBefore.current!.has(run));
+  return atSites.filter((run) => !earlier.current!.has(run));
 }
 
 /** Ask for the names of the sites, and show the command that invites them. */

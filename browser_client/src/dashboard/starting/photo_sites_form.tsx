@@ -1,4 +1,4 @@
-/** The form that starts a run at sites with unlabelled photos. It asks only for the classes and the sites. */
+/** The form that starts a run at sites with unlabelled photos. It asks for a name, the classes and the sites. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { GatewayApi } from '../../gateway/api';
@@ -10,13 +10,15 @@ import { Problem } from '../parts/elements';
 import { useProgress, Working } from './build_progress';
 import { accepted, check, CheckedCommand } from './checked_command';
 import { forgetDraft, useDraft } from './drafts';
-import { Field, Fold, NameField } from './fields';
+import { Field, Fold } from './fields';
 import { hasAny, useSubmission } from './submission';
 
 const PATH = 'site-runs';
 /** `omitted` are the invited sites that do not take part, and `requested` is the run that the gateway prepares. */
 const Draft = record({ name: text(), classes: text(), omitted: list(text()), requested: text() });
 const DRAFT = 'photo-sites-form';
+const NAME_HELP = 'Each owner types it to approve the run. Letters, digits, - and _.';
+const NO_NAME = 'give the run a short name, because each owner types it to approve the run';
 const CLASSES_HELP =
   'One on each line, in English. A description after a colon helps, and “other” collects all remaining photos.';
 
@@ -28,6 +30,7 @@ export function PhotoSitesForm({ api, invited }: { api: GatewayApi; invited: rea
   const submission = useSubmission(async () => {
     setFailure('');
     const { problems } = await check(api, PATH, form);
+    if (draft.name.trim() === '') return { ...problems, name: NO_NAME };
     if (hasAny(problems)) return problems;
     const { run } = await api.post(PATH, form, accepted);
     setDraft({ ...draft, requested: run });
@@ -55,6 +58,7 @@ export function PhotoSitesForm({ api, invited }: { api: GatewayApi; invited: rea
   if (draft.requested) return <Preparation api={api} run={draft.requested} onFailure={fail} />;
   return (
     <form id="photo-sites-form" onSubmit={submission.submit}>
+      <Field {...fieldProps('name')} label="Name of the run" placeholder="parts" help={NAME_HELP} />
       <Field
         {...fieldProps('classes')}
         kind="lines"
@@ -83,8 +87,7 @@ export function PhotoSitesForm({ api, invited }: { api: GatewayApi; invited: rea
         </button>
         <small>The server downloads and builds SigLIP 2 first. No photo leaves its site.</small>
       </div>
-      <Fold title="More settings" hasProblem={Boolean(problems.name)}>
-        <NameField {...fieldProps('name')} />
+      <Fold title="More settings" hasProblem={false}>
         <p class="lead">
           In a terminal, <code>fedbus run start</code> has all other settings, such as <code>--masked</code>.
         </p>

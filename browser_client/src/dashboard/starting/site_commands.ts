@@ -22,7 +22,7 @@ export function inviteCommand(gateway: string, sites: readonly string[], hasPhot
 export const approveCommand = (run: string): string => `fedbus site approve ${run}`;
 
 /** The command for sites with unlabelled photos, which a gateway that cannot manage runs shows in place of a form. */
-export const WITH_CLASSES = 'fedbus run start --sites all --classes NAME,NAME --start-round';
+export const WITH_CLASSES = 'fedbus run start --name NAME --sites all --classes NAME,NAME --start-round';
 
 /**
  * Return two commands. The first writes the schema, and the second starts the run with it. If `sites` is empty, all

@@ -81,6 +81,7 @@ export const SiteState = record({
   budget: optional(SiteBudget),
   undecided: withDefault(integer(0), 0),
   declined: withDefault(integer(0), 0),
+  joined: withDefault(integer(0), 0),
 });
 export type SiteState = Checked<typeof SiteState>;
 

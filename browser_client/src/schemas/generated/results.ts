@@ -40,6 +40,7 @@ export const ADVICE_ON_BACKBONE = 'add photos or correct some labels; if you cho
 export const SIDE_BY_SIDE = {
   on_agreement: 'Agreement is not accuracy: it counts how often a model repeats a site\'s present labels and guesses. That favours the own model, which has learnt them, and without labels the teacher. For accuracy, label the test photos on the site\'s review page, if it has any, or add photos in test/CLASS/.',
   own_is_ahead: 'An own model is fitted to its site\'s mix of classes, so it can score higher there. More labels at all sites help the shared model.',
+  on_rounds: 'Labels and photos differ between rounds. So compare the three models within a row, and two rounds only roughly.',
   unconfirmed: 'Nobody has confirmed these classes with a label, so the model knows them only from the teacher',
 };
 /** From this mean AUC on, probabilities tell classes apart. */

@@ -11,7 +11,12 @@ from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.metric import epsilon_text
 from fedbus.data.wording import first_of, some_of
 from fedbus.tools.analysis.report.content import RealUserReport, RoundReport, RunReport
-from fedbus.tools.analysis.report.side_by_side_text import side_by_side_notes, side_by_side_table
+from fedbus.tools.analysis.report.side_by_side_text import (
+    POOL_HEADINGS,
+    count_cells,
+    side_by_side_notes,
+    side_by_side_table,
+)
 from fedbus.tools.analysis.report.visitor_text import MAX_ROUNDS, visitor_rounds
 from fedbus.tools.analysis.text_tables import NONE, TextTable
 
@@ -28,7 +33,19 @@ def pooled_table(report: RunReport) -> TextTable:
         base.append(RoundReport(round=0, **report.base.figures(), scored_by=report.base_scored_by))
     if report.visitors:
         return visitor_rounds([*base, *report.rounds[-MAX_ROUNDS:]], report.metric, report.users)
+    if report.side_by_side:
+        return _side_by_side_rounds(report)
     return _site_rounds(report, [*base, *report.rounds])
+
+
+def _side_by_side_rounds(report: RunReport) -> TextTable:
+    """Return a row for each round and measure, because accuracy and agreement do not add up."""
+    rows = []
+    for model in report.rounds:
+        first, *further = [count_cells(pool) for pool in model.side_by_side] or [(NONE,) * len(POOL_HEADINGS)]
+        rows.append((str(model.round), *first, _updates_cell(model, report.users), _seconds_cell(model)))
+        rows += [(str(model.round), *cells, "", "") for cells in further]
+    return TextTable(f"{report.run}: {report.status}", ("round", *POOL_HEADINGS, "updates", "seconds"), rows)
 
 
 def _site_rounds(report: RunReport, models: Sequence[RoundReport]) -> TextTable:
@@ -47,7 +64,7 @@ def _site_rounds(report: RunReport, models: Sequence[RoundReport]) -> TextTable:
     has_noise = report.privacy is not None and report.privacy.epsilon is not None
     if has_noise:
         columns.append(("ε", [epsilon_text(model.privacy.epsilon) if model.privacy else NONE for model in models]))
-    columns.append(("seconds", [NONE if model.seconds is None else f"{model.seconds:.1f}" for model in models]))
+    columns.append(("seconds", [_seconds_cell(model) for model in models]))
 
     headings, cells = zip(*columns, strict=True)
     rows = list(zip(*cells, strict=True))
@@ -83,6 +100,10 @@ def _updates_cell(model: RoundReport, sites: int) -> str:
     if model.failed:
         return "failed"
     return f"{model.updates_accepted}/{sites}" if model.round else NONE
+
+
+def _seconds_cell(model: RoundReport) -> str:
+    return NONE if model.seconds is None else f"{model.seconds:.1f}"
 
 
 def sites_table(report: RunReport, has: RunContents) -> TextTable:

@@ -11,6 +11,7 @@ from fedbus.agents.core.schemas.measures import MEASURES, ModelFigures
 from fedbus.agents.core.views.metric import MetricColumns, epsilon_text, further_criterion, metric_of
 from fedbus.tools.analysis.report.content import RoundReport, RunReport
 from fedbus.tools.analysis.report.real_text import pooled_table
+from fedbus.tools.analysis.report.side_by_side_text import ROUNDS_CAVEAT
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.analysis.text_tables import NONE
 
@@ -25,7 +26,8 @@ def summary_table(report: RunReport) -> Table:
     # Sites and visitors keep their examples, so their table pools the scores that they report.
     if report.real_users or report.visitors:
         pooled = pooled_table(report)
-        return ruled_table(pooled.headings, pooled.rows, ">", title=title, title_justify="left", caption=total)
+        caption = f"{total}. {ROUNDS_CAVEAT}" if report.side_by_side and len(report.rounds) > 1 else total
+        return ruled_table(pooled.headings, pooled.rows, ">", title=title, title_justify="left", caption=caption)
     # The table starts without headings, because each column needs its own layout.
     table = ruled_table((), title=title, title_justify="left", padding=0)
     table.add_column("round", no_wrap=True)

@@ -8,22 +8,28 @@ from fedbus.data.wording import number_of
 from fedbus.tools.analysis.text_tables import TextTable
 from fedbus.tools.views.side_by_side import SideBySideResult
 
+ROUNDS_CAVEAT = (
+    "Labels and photos differ between rounds. So compare the three models within a row, and two rounds only roughly."
+)
+POOL_HEADINGS = ("measure", "photos", "teacher", "own", "shared")
+"""Headings of ``count_cells`` in the table of rounds. They are short, so that it fits 80 columns."""
 _HEADINGS = ("site", "measure", "photos", "teacher", "own model", "shared model")
 
 
 def side_by_side_table(result: SideBySideResult) -> TextTable:
     """Return a row for each site with scores, and one for each sum of several sites. There may be no row."""
-    rows = [_row(site, counts) for site, counts in result.sites.items()]
+    rows = [(site, *count_cells(counts)) for site, counts in result.sites.items()]
     for pool in result.pooled:
         if len(pool.users) > 1 or not result.sites:
-            rows.append(_row(number_of(len(pool.users), "sites"), pool))
+            rows.append((number_of(len(pool.users), "sites"), *count_cells(pool)))
     caption = f"Shared: the model of round {result.round}. Own: what each site's photos and labels give alone."
     return TextTable(caption if rows else "", _HEADINGS, rows, labels=2)
 
 
-def _row(name: str, counts: SideBySide) -> tuple[str, ...]:
+def count_cells(counts: SideBySide) -> tuple[str, ...]:
+    """Return the measure, the number of photos, and the scores of the three models."""
     shares = [share_text(hits, counts) for hits in (counts.teacher, counts.own, counts.shared)]
-    return name, counts.measure, f"{counts.photos:,}", *shares
+    return counts.measure, f"{counts.photos:,}", *shares
 
 
 def side_by_side_notes(result: SideBySideResult) -> list[str]:

@@ -36,6 +36,7 @@ from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_commands import begin_round, begin_run, check_free, new_run_name, round_to_request
 from fedbus.tools.run_control.run_lookup import end_of, find_run
 from fedbus.tools.run_control.run_models import RoundChoice
+from fedbus.tools.run_control.site_restart import how_to_go_on
 from fedbus.tools.run_control.site_start import adapted_to_sites
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.run_control.undo import go_back, take_out
@@ -234,8 +235,6 @@ async def round_start(
         if created:
             await _report_if_stalled(bus, run)
         elif (ended := await end_of(bus, run)) is not None:
-            errors.print(
-                f"{run} has ended: {ended.status}. Continue with its model: fedbus run start --from {run}",
-                soft_wrap=True,
-            )
+            advice = how_to_go_on(run, (await find_run(bus, run)).config)
+            errors.print(f"{run} has ended: {ended.status}; {advice}", soft_wrap=True)
             raise typer.Exit(1)

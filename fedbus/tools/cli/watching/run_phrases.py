@@ -34,6 +34,7 @@ def steps_after_a_round(run: str) -> tuple[str, ...]:
     """Return the lines on how a run goes on whose sites label their own photos."""
     return (
         "each owner can correct labels on the page that the site's log names; about ten help most",
+        "you cannot see whether they have, so ask them",
         f"then make the next model with: fedbus round start {run}",
         f"each site gets every model; to get the newest one here: fedbus model export {run} -o model",
     )

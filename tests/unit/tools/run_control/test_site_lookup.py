@@ -11,7 +11,7 @@ import pytest
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.schemas.tokens import TokenRecord
-from fedbus.tools.run_control.site_lookup import awaited_approvals, invited_names
+from fedbus.tools.run_control.site_lookup import awaited_approvals, invited_names, without_summaries
 from tests.support.builders import START
 
 TOKENS = [
@@ -47,6 +47,23 @@ async def test_sites_come_once_each_and_sorted(written: object) -> None:
 async def test_no_chosen_site_is_silently_left_out(written: str, reason: str) -> None:
     with pytest.raises(WrongUsageError, match=reason):
         await invited_names(bus_with(TOKENS), written)
+
+
+@pytest.mark.parametrize(
+    ("runs", "studies", "suggests_a_run"),
+    [
+        ({}, "none", True),
+        ({"declined": 1}, "1 refused", True),
+        ({"joined": 1}, "1 open", False),
+        ({"undecided": 2}, "2 to decide", False),
+    ],
+)
+def test_only_a_site_without_an_open_run_gets_the_command_for_one(
+    runs: dict[str, int], studies: str, suggests_a_run: bool
+) -> None:
+    state = SiteState(site="bern", state="connected", **runs)
+    assert state.studies_in_words == studies
+    assert ("run start" in " ".join(without_summaries([state]))) == suggests_a_run
 
 
 def test_only_invited_sites_that_have_not_decided_are_awaited() -> None:

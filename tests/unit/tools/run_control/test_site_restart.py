@@ -1,7 +1,11 @@
 """Say what the sites do not take over from an earlier run."""
 
-from fedbus.tools.run_control.site_restart import what_begins_anew
+from types import SimpleNamespace
+
+from fedbus.tools.run_control.from_run import Successor
+from fedbus.tools.run_control.site_restart import how_to_go_on, what_begins_anew
 from tests.support.builders import config
+from tests.unit.class_sums.taught_run import taught_config
 
 EARLIER = config().model_copy(update={"sites": ("lyon", "oslo"), "code_digest": "0" * 64})
 
@@ -17,3 +21,12 @@ def test_a_late_site_is_said_to_change_the_ids_of_others():
 def test_the_same_sites_keep_their_ids_and_other_runs_get_no_note():
     assert len(what_begins_anew(EARLIER, EARLIER)) == 1
     assert what_begins_anew(config(), config()) == []
+
+
+def test_a_run_that_starts_from_its_teacher_is_not_said_to_continue_a_model() -> None:
+    assert how_to_go_on("parts", config()) == "continue with its model: fedbus run start --from parts"
+    successor = Successor("parts", 2, None, "", SimpleNamespace(config=taught_config()))
+    assert str(successor) == "the classes and the teacher of parts"
+    advice = how_to_go_on("parts", taught_config())
+    assert "model" not in advice
+    assert advice.endswith("keep their labels and features: fedbus run start --from parts --name NAME --start-round")

@@ -107,3 +107,17 @@ async def test_a_round_on_request_says_which_sites_it_needs(masked, states, way)
         view.fold(stored)
     *_, last = await absent_users(Directory(**{"graz": "connected"} | states), view)
     assert re.search(way, last)
+
+
+@pytest.mark.parametrize(
+    ("masked", "small", "is_awaited"), [(False, 1, False), (False, 4, True), (True, 1, False), (True, 2, True)]
+)
+async def test_sites_with_too_few_photos_are_awaited_only_if_the_others_are_too_few(masked, small, is_awaited):
+    run = taught_run.TaughtRun(masked=masked)
+    run.round(1)
+    few = set(taught_run.SITES[:small])
+    for site in few:
+        run.says(site, "few_photos")
+    view = RunView.of(run.stream.events)
+    assert view.awaited_users.keys() == set(taught_run.SITES) - (set() if is_awaited else few)
+    assert bool(await absent_users(Directory(graz="connected"), view)) == is_awaited

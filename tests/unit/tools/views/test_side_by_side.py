@@ -9,7 +9,8 @@ from fedbus.agents.core.views.status import RunSummary
 from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.results import report_of
-from fedbus.tools.analysis.report.real_text import absences, sites_table
+from fedbus.tools.analysis.report import summary_table
+from fedbus.tools.analysis.report.real_text import absences, pooled_table, sites_table
 from fedbus.tools.analysis.tables import round_rows, table_of
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.exports.tracked_values import round_metrics
@@ -72,6 +73,17 @@ def test_the_report_is_about_the_newest_model_and_has_no_other_score(view):
     assert without.startswith("porto has no scores: it has too few photos")
     assert "agreement on 100 training photos at 1 site: teacher 80.0%" in repr(report)
     assert "<td>87.5%</td>" in report._repr_html_()
+
+
+def test_the_table_of_rounds_has_the_three_models_for_each_round_and_measure(view):
+    report = report_of(view, None)
+    assert [row[:7] for row in pooled_table(report).rows] == [
+        ("1", "accuracy", "80", "55.0%", "85.0%", "92.5%", "3/4"),
+        ("1", "agreement", "100", "80.0%", "99.0%", "90.0%", ""),
+        ("2", "accuracy", "80", "55.0%", "85.0%", "87.5%", "3/4"),
+        ("2", "agreement", "100", "80.0%", "99.0%", "90.0%", ""),
+    ]
+    assert "Labels and photos differ between rounds" in summary_table(report).caption
 
 
 def test_a_list_of_runs_has_no_score(view):

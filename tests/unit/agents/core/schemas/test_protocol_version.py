@@ -19,7 +19,7 @@ from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.studies.model import StudyProgress
 from fedbus.statistics.studies.results import StudyResult
 
-DECIDED = (5, "7513f3907d06")
+DECIDED = (5, "e5a5ccbd7916")
 """The version, and the digest of its messages."""
 MESSAGES = (
     *(ClientMessage, ServerMessage, WholeUpdate, events.SiteEvaluation, SiteRuns, SiteStatus, HelpedRuns),
