@@ -138,7 +138,7 @@ def _site_files(package: Path) -> Iterator[str]:
 
 def _page_files() -> list[str]:
     """Return the built files of the report and of the review page, relative to ``PAGE``."""
-    # A checkout may not have built its page. A site then lacks both, as the checkout itself.
+    # A checkout may not have built its page. A site then lacks both, as does the checkout itself.
     found = {name for name in (_VIEWER, _REVIEW) if (PAGE / name).is_file()}
     unread = found & {_REVIEW}
     while unread:

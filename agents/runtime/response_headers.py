@@ -1,4 +1,4 @@
-"""Add the headers to responses that tell browsers what the pages of fedbus may load, and who may embed them."""
+"""Add the response headers that tell browsers what the pages of fedbus may load, and who may embed them."""
 
 from __future__ import annotations
 

@@ -25,11 +25,11 @@ from fedbus.class_sums.groups import new_groups
 from fedbus.class_sums.taught import TaughtSums
 
 PHOTOS = 120
-"""The site has so many photos, and as many are tested that it does not have."""
+"""Number of photos at the site. The attacker also tests this many photos that the site does not have."""
 GROUP_SIZES = (1, MIN_COUNT, 3 * MIN_COUNT)
 _FALSE_ALARMS = 0.01
 _ROUNDING = 1e-7
-"""Smaller eigenvalues of a Gram matrix come from its fixed point."""
+"""Smaller eigenvalues of a Gram matrix come from rounding to fixed point."""
 _SHRINKAGES = (0.1, 1.0, 10.0)
 """Multiples of the mean variance that the whitening adds. The attacker gets the best."""
 

@@ -32,7 +32,7 @@ from benchmarks.labels.sets import SETS, Photos, folder_name
 
 FEDBUS = (sys.executable, "-m", "fedbus")
 FEW = 30
-"""Photos for training in the small jobs. Each job has so many test photos too."""
+"""Photos for training in the small jobs. Each job also has this many test photos."""
 
 
 class Job(NamedTuple):
@@ -45,7 +45,7 @@ class Job(NamedTuple):
 
 @contextmanager
 def running(*words: str, until: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a command until the block ends, which begins once it has printed this text."""
+    """Start a command, enter the block once it has printed this text, and stop it when the block ends."""
     path = Path(f"{words[0]}.log")
     with path.open("w") as log, subprocess.Popen([*FEDBUS, *words], stdout=log, stderr=log) as process:
         try:

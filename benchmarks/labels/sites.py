@@ -32,14 +32,14 @@ from fedbus.tools.sites.photos.sides import number_of_test_photos
 SITES, MANY_SITES = 4, 20
 DIRICHLET = 0.5
 FEW, MORE = 10, 20
-"""Each owner labels so many photos."""
+"""Each owner labels this many photos."""
 OFFICE = "Office-Caltech"
 _COLUMNS = (*SETS, OFFICE, "leaves")
 Rows = dict[str, list[float]]
 
 
 class Entry(NamedTuple):
-    """A head in a row of the table. ``mix`` are the classes of a site's photos, if their frequencies shall count."""
+    """A head in a row of the table. ``mix`` are the classes of a site's photos, if their frequencies should count."""
 
     row: str
     head: Floats
@@ -56,7 +56,7 @@ class Site:
         self._reviewed = self._training.reviewed_on_page(MORE)
 
     def update(self, labels: int, group_size: int) -> Indices | None:
-        """Return what it sends after so many labels, or None if it has too few photos."""
+        """Return what the site sends after this many labels, or None if it has too few photos."""
         first = self._training.after([])
         groups = new_groups(self._features, first.weights(first.guesses), group_size)
         return TaughtSums.of(groups, self._training.after(self._reviewed[:labels])).integers() if groups else None
@@ -67,7 +67,7 @@ class Site:
 
 
 def shared_head(photos: Encoded, sites: Sequence[Site], labels: Sequence[int], group_size: int = MIN_COUNT) -> Floats:
-    """Return the server's head if each site has so many labels."""
+    """Return the server's head if each site has this many labels."""
     updates = [site.update(count, group_size) for site, count in zip(sites, labels, strict=True)]
     sent = [update for update in updates if update is not None]
     shape = HeadShape(len(photos.classes), photos.teacher.width)

@@ -178,7 +178,7 @@ def denied_subjects(role: str) -> list[str]:
 def numbered_consumers(role: str) -> list[str]:
     """Return the names of the durable consumers that ``role`` owns besides the one with its own name.
 
-    The list is fixed, because a permission matches whole tokens, and cannot cover all names with one beginning.
+    The list is fixed, because a permission matches whole tokens, and cannot cover all names with a given prefix.
     """
     if role in (OPERATOR, GC):
         return []

@@ -33,6 +33,6 @@ def keep_freed_memory() -> None:
 
 
 def return_freed_memory() -> None:
-    """Give unused memory back to the system, after a step that has needed much. glibc would keep it for the process."""
+    """Give unused memory back to the system, after a step that needed a lot. Otherwise, glibc would keep it."""
     gc.collect()
     trim_heap()

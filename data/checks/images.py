@@ -23,7 +23,8 @@ _COPY_CORRELATION = 0.995
 """Correlation of the pixels of an image with those of its compressed or resized copy."""
 _RIVALS = 50
 _RIVAL_FACTOR = 10
-"""A typical training image must lack this many times more correlation. All photos of a fixed camera are alike."""
+"""A copy must be this many times closer to its twin than to a typical training image, measured as 1 - correlation.
+This is needed because all photos from a fixed camera are alike."""
 _MIN_SHARE = 0.1
 """Share of copies that is reported. It is higher than for exact copies, because different images can look alike."""
 _MIN_EDITED = 2

@@ -30,12 +30,12 @@ def image_suffixes() -> frozenset[str]:
 
 
 def has_image_suffix(name: str) -> bool:
-    """Return whether a file's name has the ending of an image."""
+    """Return whether a file's name has an image extension."""
     return os.path.splitext(name)[1].lower() in image_suffixes()
 
 
 def has_images(source: Path) -> bool:
-    """Return whether a path is a folder with an image in or below it, by its ending."""
+    """Return whether a path is a folder with an image in or below it, judging by file extensions."""
     return source.is_dir() and any(has_image_suffix(file.path.name) for file in files_below(source))
 
 

@@ -47,7 +47,7 @@ _COUNTED_MISSING = 10_000
 _SUBMISSION = "submission"
 """Names a competition's form for predictions, such as Kaggle's sample_submission.csv. Its labels are placeholders."""
 _PREDICTED = "probability"
-"""A column of `fedbus model predict` and of label lists. The classes of such a table are not a person's."""
+"""A column of `fedbus model predict` and of label lists. The classes of such a table do not come from a person."""
 _TOOL_PATH = re.compile(r"/data/(?:upload/\d+/[0-9a-f]{8}-|local-files/\?d=)(.+)")
 """Label Studio's address of a file. It puts eight random digits before the name of an upload."""
 
@@ -169,7 +169,7 @@ def label_tables(folder: Path, note: Note) -> list[Path]:
 
 
 def _has_predictions(table: Path) -> bool:
-    """Return whether a table has a model's answers, as `fedbus model predict` writes them. These are no labels."""
+    """Return whether a table has a model's answers, as `fedbus model predict` writes them. These are not labels."""
     return os.path.getsize(table) <= _TABLE_BYTES and _PREDICTED in read_table(table).columns
 
 

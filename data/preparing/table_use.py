@@ -170,7 +170,8 @@ def _user_column(table: Table, options: SourceOptions, note: Note) -> str | None
 
 def named_label(columns: Collection[str]) -> str | None:
     """Return the column whose name shows that it has the labels of a table's images, if there is one."""
-    return usual_label(columns) or next((name for name in columns if name.lower() == _TOOL_LABEL), None)
+    tool_columns = (name for name in columns if name.lower() == _TOOL_LABEL)
+    return usual_label(columns) or next(tool_columns, None)
 
 
 def _label_of_images(table: Table, options: SourceOptions, images: str, note: Note) -> str | None:

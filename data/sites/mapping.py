@@ -129,7 +129,8 @@ def new_names(names: Iterable[str], rules: Sequence[str]) -> tuple[str, ...]:
 def label_column(rules: Sequence[str]) -> str | None:
     """Return the column that a rule such as ``answer=label`` makes the label of a table of photos."""
     pairs = map(old_and_new, rules)
-    return next((old for old, new in pairs if new == _PHOTO_LABEL and ":" not in old), None)
+    columns = (old for old, new in pairs if new == _PHOTO_LABEL and ":" not in old)
+    return next(columns, None)
 
 
 def photo_classes(rules: Sequence[str]) -> dict[str, str]:

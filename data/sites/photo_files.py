@@ -29,7 +29,7 @@ from fedbus.data.wording import Note, counted, listed, number_of, some_of
 
 _SHOWN_FILES = 10
 _HELD_OUT_FOLDER = re.compile(r"^\.\./[^/]*/")
-"""How the names of the files of ``--held-out`` begin."""
+"""Prefix of the names of the files from ``--held-out``."""
 _NO_CLASS = "\0"
 """A class that no folder can name. Without any known class, the readers would guess the classes."""
 
@@ -76,7 +76,7 @@ class PhotoListing:
     def of(self, data: Path, held_out: Path | None, stack: ExitStack) -> PhotoFiles:
         """Return the files of a site. Unpacked archives exist until the stack is closed.
 
-        Raises PreparationError if the data are no photos, and the errors of the readers.
+        Raises PreparationError if the data are not photos, and the errors of the readers.
         """
         folder, files = self._listed(data, stack)
         separate = []
@@ -132,13 +132,13 @@ class PhotoListing:
 
     def _sorted(self, sources: Sequence[ImageSource]) -> list[ImageSource]:
         """Give files the classes of their folders, as the local job does."""
-        # Photos may have no ending.
+        # Photos may have no extension.
         photos = _images(sources) or sources
         parts = parts_of_files([photo.name for photo in photos], self._names)
         paths = [parts[photo.name].rest for photo in photos]
         folder, *others = {path.rpartition("/")[0] for path in paths} or {""}
         if not others and part_name(folder).part == WHOLE:
-            # A folder around all photos is usually no class, but a site may well have only one.
+            # A folder around all photos is usually not a class, but a site may well have only one class.
             return list(sources)
         listing = listing_of(paths, self._names, [photo.user for photo in photos])
         by_path = classes_of_folders(listing, is_one_enough=True).labels

@@ -78,7 +78,7 @@ def _halves(points: NDArray[np.float32], size: int) -> list[Indices]:
         direction /= np.linalg.norm(direction) or 1
     fewest = max(size, int(_SMALLEST_SIDE * count))
     cuts = np.arange(fewest, count - fewest + 1)
-    # Any other cut would leave photos for one group fewer.
+    # Any other cut would yield one group fewer.
     cuts = cuts[cuts % size <= count % size]
     for _ in range(_REFINEMENTS):
         places = centred @ direction
@@ -90,7 +90,10 @@ def _halves(points: NDArray[np.float32], size: int) -> list[Indices]:
 
 
 def sums_of_groups(groups: Sequence[Group], weights: NDArray[np.floating]) -> ClassSums:
-    """Return the sums as if each photo were its group's mean. ``weights`` are [photos, classes]. A group is needed."""
+    """Return the sums as if each photo were its group's mean. ``weights`` are [photos, classes].
+
+    There must be at least one group.
+    """
     exact = np.array([weights[group.photos].sum(axis=0, dtype=np.float64) for group in groups])
     counts = np.floor(exact * WHOLE_WEIGHT) / WHOLE_WEIGHT
     means = np.array([group.mean for group in groups])

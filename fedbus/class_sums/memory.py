@@ -98,7 +98,7 @@ class HeadMemory:
         return self._with_parts_merged(self.parts["round"] != _TRUSTED_ROUND, last=0)
 
     def model(self, parameters: int, *, may_have_weights: bool = False) -> NDArray[np.float32]:
-        """Return the head as so many trainable parameters.
+        """Return the head as this many trainable parameters.
 
         Args:
             may_have_weights: whether counts with fractions come from a labeller's probabilities.
@@ -228,7 +228,7 @@ def weighted_head(features: Floats, weights: Floats) -> Floats:
 
 
 def as_parameters(weights: Floats, parameters: int) -> NDArray[np.float32]:
-    """Return a head as so many trainable parameters: its weights, and zeros for any biases."""
+    """Return a head as this many trainable parameters: its weights, and zeros for any biases."""
     model = np.zeros(parameters, np.float32)
     # Adding to zeros, unlike assigning, turns -0.0 into 0.0, so that equal models have equal bytes.
     model[: weights.size] += weights.ravel()

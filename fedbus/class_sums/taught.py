@@ -32,17 +32,19 @@ if TYPE_CHECKING:
 LABELS_OF_A_REVIEW = 5
 """A site with fewer labels from a person is *unreviewed*."""
 _UNREVIEWED_WEIGHT = 1 / 16
-"""The weight of such a site's photos. Else the teacher's mistakes there would outvote the other owners' labels."""
+"""The weight of such a site's photos. It keeps the teacher's mistakes there from outvoting other owners' labels."""
 _OF_TEACHER, _OF_DISCRIMINANT, _OF_REGRESSION = 0.7, 0.5, 5.5
-"""The factors of the three parts. Together they give about calibrated probabilities."""
+"""The factors of the three parts. Together they give roughly calibrated probabilities."""
 _PENALTY = 0.03
-"""That of the ridge regression, for features of length 1."""
+"""The penalty of the ridge regression, for features of length 1."""
 _IN_PLACE_OF_DISCRIMINANT = 2.0
-"""The regression's further factor if a class is for everything else. That has no centre, as the analysis assumes."""
+"""The regression's extra factor if there is a class for everything else. The discriminant analysis assumes that each
+class has a centre, and such a class has none."""
 _LOGIT_DECIMALS = 3
-"""So few decimals hide the differences between processors in ``interp``."""
+"""Rounding to this many decimals hides the differences between processors in ``interp``."""
 _USUAL_LENGTH = 12.0
-"""The length of SigLIP 2's features. Until sums tell it, it scales the probabilities, and changes no class."""
+"""The length of SigLIP 2's features. It is used until sums give the real one, and changes only the probabilities,
+not the predicted class."""
 
 
 @dataclass(frozen=True)
@@ -50,10 +52,10 @@ class TaughtSums:
     """The sums of one site or of several. All values add up, so masks can hide them.
 
     Attributes:
-        sums: those of the groups' means, with their Gram matrix. Unreviewed sites count less in them.
+        sums: the class sums of the groups' means, with their Gram matrix. Unreviewed sites count less in them.
         confirmed: for each class, the number of sites at which a person has given it to a photo.
         photos: the number of photos in the sums.
-        kept: the weight of those whose class is still the teacher's best.
+        kept: the weight of the photos whose class is still the teacher's best.
     """
 
     sums: ClassSums
@@ -90,7 +92,7 @@ class TaughtSums:
         return np.concatenate([self.sums.integers(), further.astype(np.int64)])
 
     def check(self, most_examples: int, sites: int = 1) -> None:
-        """Raise ImpossibleSumsError unless so many sites with up to so many photos in all can have these sums."""
+        """Raise ImpossibleSumsError unless these sums are possible for this many sites and at most this many photos."""
         self.sums.check(most_examples, has_weights=True)
         if not np.isin(self.confirmed, np.arange(sites + 1)).all():
             raise ImpossibleSumsError(f"the confirmations of the classes are not those of up to {sites} sites")
@@ -103,7 +105,7 @@ class TaughtSums:
 
     @property
     def unconfirmed(self) -> tuple[int, ...]:
-        """The classes that nobody has given to a photo."""
+        """The classes that nobody has used as a label."""
         return tuple(np.flatnonzero(self.confirmed == 0).tolist())
 
 

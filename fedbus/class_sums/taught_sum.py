@@ -32,7 +32,7 @@ class TaughtState:
 
     @property
     def shape(self) -> HeadShape:
-        """That of the head."""
+        """The shape of the head."""
         return HeadShape(len(self.classes), self.teacher.width)
 
     def to_bytes(self) -> bytes:

@@ -46,7 +46,7 @@ class PhotoFederation(Federation):
         label_in_csv(self.folder / name, numbers, instead)
 
     async def accuracy(self, name: str, run: str) -> float:
-        """Return that of ``fedbus model predict`` with the site's model, on photos that no site has."""
+        """Return the accuracy of ``fedbus model predict`` with the site's model, on photos that no site has."""
         photos = write_photos(self.folder / "further", range(100 * PERIOD, 102 * PERIOD))
         (out := self.folder / "predictions.csv").unlink(missing_ok=True)
         await self.shell.run("model", "predict", f"{name}/{run}/model", str(photos), "-o", str(out))

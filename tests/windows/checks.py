@@ -26,7 +26,7 @@ from fedbus.bus.process.temporary_folders import remove_left_behind, temporary_f
 raises = TestCase().assertRaisesRegex
 AT_SITES = {"helper", "site join", "site studies", "site approve", "site refuse", "site audit"}
 FOR_OWNERS = {"data": "data labels review", "model": "model predict"}
-"""Of these groups, a site has one command."""
+"""A site has one command from each of these groups."""
 
 
 def output_of(line: str) -> tuple[object, str]:

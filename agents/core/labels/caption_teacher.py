@@ -92,7 +92,7 @@ class CaptionTeacher:
         """Return the teacher that ``to_bytes`` has written. The bytes need not be trusted.
 
         Raises:
-            InvalidTeacherError: they are no valid teacher.
+            InvalidTeacherError: they are not a valid teacher.
             LaterFormatError: a later version has written them.
         """
         if len(data) > MAX_TEACHER_BYTES:
@@ -106,21 +106,21 @@ class CaptionTeacher:
         except ValidationError as error:
             raise InvalidTeacherError(f"the teacher has invalid settings: {describe_error(error)}") from None
         except TENSOR_ERRORS:
-            raise InvalidTeacherError("the teacher is no safetensors object with captions and settings") from None
+            raise InvalidTeacherError("the teacher is not a safetensors object with captions and settings") from None
         teacher._check_captions()
         return teacher
 
     def _check_captions(self) -> None:
         matrices = (self.captions, self.broad_captions)
         if any(matrix.dtype != np.float32 or matrix.ndim != 2 for matrix in matrices):
-            raise InvalidTeacherError("the teacher's captions are no matrices of float32")
+            raise InvalidTeacherError("the teacher's captions are not float32 matrices")
         if not self.width or self.broad_captions.shape[1] != self.width:
-            raise InvalidTeacherError("the teacher's captions have no common width")
+            raise InvalidTeacherError("the teacher's captions differ in width")
         if len(self.classes) - len(self.captions) not in (0, 1):
             raise InvalidTeacherError(f"the teacher has {len(self.captions)} captions for {len(self.classes)} classes")
         # A NaN or an infinity fails this comparison too.
         if not (abs(lengths_of(np.concatenate(matrices, dtype=np.float64)) - 1) < _LENGTH_TOLERANCE).all():
-            raise InvalidTeacherError("a caption of the teacher does not have the length 1")
+            raise InvalidTeacherError("a caption of the teacher does not have length 1")
 
     def to_bytes(self) -> bytes:
         """Return a safetensors object with ``captions``, ``broad_captions``, and ``settings``: JSON in UTF-8."""
@@ -141,7 +141,7 @@ class CaptionTeacher:
 
     @property
     def width(self) -> int:
-        """The number of an image's features."""
+        """The number of features for each image."""
         return int(self.captions.shape[1])
 
     @property
@@ -150,9 +150,9 @@ class CaptionTeacher:
         return len(self.classes) > len(self.captions)
 
     def check_fit(self, classes: Sequence[str], width: int) -> None:
-        """Raise InvalidTeacherError unless it has these classes, in any order, and takes so many features."""
+        """Raise InvalidTeacherError unless it has these classes, in any order, and takes ``width`` features."""
         if sorted(self.classes) != sorted(classes):
-            raise InvalidTeacherError("the teacher has other classes than the run")
+            raise InvalidTeacherError("the teacher's classes differ from the run's")
         if self.width != width:
             raise InvalidTeacherError(f"the teacher takes {self.width} features, and the run's encoder gives {width}")
 

@@ -16,7 +16,7 @@ from fedbus.agents.core.learning.class_sums import unit_rows
 from fedbus.agents.core.schemas.photo_labels import Answer
 
 _AT_ONCE = 1_000
-"""Photos whose features are in memory as float64 at the same time."""
+"""Number of photos whose features are in memory as float64 at once."""
 
 
 def raw_labels_of(teacher: CaptionTeacher, features: NDArray[np.float32]) -> list[RawLabel]:

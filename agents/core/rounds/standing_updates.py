@@ -53,7 +53,7 @@ class StandingRound(RoundState):
         """Return the event to publish at ``now``, or None."""
         if not self.open or self.planned is None:
             return super().decide(now)
-        # The gateway excuses nobody before the quorum has come. If updates are rejected afterwards, the others still
+        # The gateway excuses nobody before the quorum is met. If updates are rejected afterwards, the others still
         # give a model, or the helpers find too few.
         is_settled = len(self.counted) + len(self.excluded) >= self.planned.users
         return self._close("all") if is_settled else None

@@ -28,7 +28,7 @@ MOST_NAMED_CLASSES = 10
 
 
 def share_text(hits: int, counts: SideBySide) -> str:
-    """Format the score of the model with so many hits."""
+    """Format the score of a model with this many hits."""
     return ACCURACY.text(hits / counts.photos)
 
 
@@ -51,9 +51,11 @@ def remarks_on(counts: SideBySide) -> tuple[str, ...]:
         return AGREEMENT_CAVEAT, HOW_TO_GET_ACCURACY
     leads = {"the teacher": _lead(counts, counts.teacher), "the own model": _lead(counts, counts.own)}
     sentences = []
-    if clear := [f"{lead} {rival}" for rival, lead in leads.items() if lead]:
+    clear = [f"{lead} {rival}" for rival, lead in leads.items() if lead]
+    unclear = [rival for rival, lead in leads.items() if not lead]
+    if clear:
         sentences.append(f"In accuracy, the shared model is {', and '.join(clear)}.")
-    if unclear := [rival for rival, lead in leads.items() if not lead]:
+    if unclear:
         rivals = " or ".join(unclear)
         sentences.append(f"There are too few test photos to tell whether the shared model beats {rivals}.")
     comparison = " ".join(sentences)
@@ -61,7 +63,7 @@ def remarks_on(counts: SideBySide) -> tuple[str, ...]:
 
 
 def _lead(counts: SideBySide, hits: int) -> str:
-    """Return a text such as "12.5 points above", or "" if chance explains the shared model's distance."""
+    """Return a text such as "12.5 points above", or "" if chance can explain the shared model's gain or loss."""
     before = hits / counts.photos
     after = counts.shared / counts.photos
     verdict = verdict_on(ACCURACY, before, after, counts.photos)

@@ -167,7 +167,7 @@ async def fetched_model(
         choice: the model's round: its number, ``best``, or None for the run's result.
         artifacts: folders of artifacts on this machine. Recordings lack the frozen weights, which one of them may have.
         for_eight_bits: whether to fetch the clients' 8-bit backbone too, if it is available.
-        roles: those of the artifacts' files to fetch. By default, they suffice for every format.
+        roles: the roles of the artifact files to fetch. By default, they suffice for every format.
 
     Raises:
         ModelUnknownError: the run has no model of this round.

@@ -1,6 +1,6 @@
 """Answer the requests of the review page. The caller checks tokens, and finds the list.
 
-They use Starlette's threads. Requests can wait seconds for the list, and must not take those that a site needs.
+They use Starlette's threads. Requests can wait seconds for the list, and must not use the threads that a site needs.
 """
 
 from __future__ import annotations

@@ -89,7 +89,7 @@ async def review_page(labels: LabelList) -> AsyncIterator[str]:
         raise LabelListError(message, hint="run the command again that wrote the list; it keeps your labels")
     if not (PAGE / REVIEW_PAGE).is_file():
         raise LabelListError("the review page is not built", hint=f"{missing_page_hint()}, or edit {labels.path}")
-    # While no page is served, another account can take the port, and get the token from a tab. So none is used twice.
+    # While no page is served, another account can take the port, and get the token from a tab. So no token is reused.
     token = secrets.token_urlsafe(16)
     # Another thread or process may have locked the store, and a site's connection must not wait for that.
     with _only_page(labels), _listening(await asyncio.to_thread(_last_port, labels)) as listener:

@@ -43,7 +43,7 @@ async def with_first_head(objects: Objects, started: RunStarted, earlier_sums: R
 
     Raises:
         NoLinearHeadError: the trained part of the model is not a linear head.
-        InvalidTeacherError: sites shall label their own photos, and no teacher fits the model.
+        InvalidTeacherError: sites are to label their own photos, but no teacher fits the model.
     """
     manifest = ArtifactManifest.model_validate_json(await objects.get(started.artifacts))
     shape = head_shape(started.config, manifest)
@@ -67,7 +67,7 @@ async def _with_teacher_as_head(objects: Objects, started: RunStarted, shape: He
     dataset = RunDataset.model_validate_json(await objects.get(started.dataset))
     if dataset.teacher is None:
         raise InvalidTeacherError(
-            "the run's sites shall label their own photos, and its dataset has no teacher",
+            "the run's sites are to label their own photos, but its dataset has no teacher",
             hint="name the classes: fedbus run start --sites NAMES --classes NAMES",
         )
     teacher = CaptionTeacher.read(await objects.get(dataset.teacher))

@@ -123,7 +123,7 @@ def _names_people(config: RunConfig, simulated: Simulated | None) -> bool:
 async def round_to_request(bus: EventBus, run: str) -> int:
     """Return the round that a request without a number means: the first, or the next if rounds come on request.
 
-    While that round is open, it stays the same. So a repeated request starts no further one.
+    While that round is open, it stays the same. So a repeated request does not start another round.
     """
     if not (await find_run(bus, run)).config.rounds_on_request:
         return 1

@@ -27,7 +27,7 @@ from fedbus.tools.sites.run_feed import RunFeed
 
 LOOK_EVERY_S = 0.1
 _SCORES_WAIT_S = 20.0
-"""Seconds after which a model is exported without the site's scores, as while it passes its photos."""
+"""Seconds after which a model is exported without the site's scores, for example while it encodes its photos."""
 _writing = threading.Lock()
 """An export goes on in its thread after its task is cancelled. The next one has to wait for it."""
 log = logging.getLogger(__name__)
@@ -119,8 +119,8 @@ class ModelFolder:
         manifest = run.manifest
         if not isinstance(manifest, ArtifactManifest):
             raise ModelExportError("the run has no encoder")
-        # The site already has the 8-bit encoder, whose features the head is made for. That in float32 is four times as
-        # large a download.
+        # The site already has the 8-bit encoder, whose features the head is made for. The float32 encoder would be
+        # four times as large a download.
         is_small = has_small_backbone(manifest)
         roles = small_model_roles(manifest) if is_small else whole_model_roles(manifest)
         files = [manifest.files[role].ref for role in roles]

@@ -67,18 +67,18 @@ class PhotoFollower:
         self._answer = feed.answer
         """What the coordinator has last been told."""
         self._changes: int | None = None
-        """That of the site's ``DataWatch`` when the photos were last read."""
+        """The value of ``DataWatch.changes`` when the photos were last read."""
         self._wanted_round = 0
         self._wanted = asyncio.Event()
-        """Is set when a task needs another reading."""
+        """Set when a task needs another reading."""
         self._read = asyncio.Event()
-        """Is set unless a reading is due or under way."""
+        """Set unless a reading is due or under way."""
         self._scored: ModelPublished | None = None
-        """The model whose scores the log has."""
+        """The model whose scores were last logged."""
         self._remarks: list[str] = []
-        """Those on its scores. The log does not repeat them for the next model."""
+        """The remarks on that model's scores. The log does not repeat them for the next model."""
         self._labels = OwnLabels({}, {})
-        """Those that the log has last summed up."""
+        """The labels that the log last summarised."""
         self._labels_stamp = 0
         self._labels_changed_at: float | None = None
 
@@ -166,7 +166,7 @@ class PhotoFollower:
     # Models
 
     async def _score_up_to(self, newest: ModelPublished) -> None:
-        """Send the scores of the newest model, and log them. Those that came while the site was away get none.
+        """Send the scores of the newest model, and log them. Models that came while the site was away get none.
 
         Scores need groups, and labels make better ones. So the base model waits for the first round too.
         """

@@ -286,7 +286,7 @@ def _group_lines(min_count: int) -> Iterator[str]:
     yield (
         "reveals: how frequent each class is, even one with a single photo, and each group's average content and "
         "classes. Differences of the sums can show one photo's class, but no single photo's vector. Whoever has a "
-        "photo can still often tell whether it is among them, and a crafted encoder or teacher can single out any"
+        "photo can still often tell whether it is among them, and a crafted encoder or teacher can single out any photo"
     )
 
 

@@ -233,7 +233,7 @@ class RunView(RunPhase):
 
     @property
     def evaluations(self) -> dict[int, ModelEvaluated]:
-        """The evaluations by round, in ascending order from round 0. Those side by side have no score to list."""
+        """The evaluations by round, in ascending order from round 0. Side-by-side ones have no score to list."""
         if self.has.side_by_side:
             return {}
         by_round = {0: self.base_evaluation}

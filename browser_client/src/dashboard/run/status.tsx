@@ -149,7 +149,7 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
   }
 }
 
-/** The request names its round, so that a second click starts no further one. */
+/** The request names its round, so that a second click does not start another. */
 function StartButton({ run, round, label }: { run: OpenRun; round: number; label: string }): JSX.Element {
   const { isAllowed, isBusy, response, send } = useCommands(run);
   if (!isAllowed) return <code>fedbus round start {run.playback.run}</code>;

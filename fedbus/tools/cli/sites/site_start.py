@@ -78,7 +78,8 @@ def _show(setup: SiteSetup) -> None:
         typer.echo("Your own code reads the data, so the site sends no summary of them.")
     for line in reading_lines(setup):
         typer.echo(escaped(line), err=True)
-    if not (setup.code or setup.budget) and (summary is None or json.loads(summary)["data"] == "images"):
+    allows_teacher = not (setup.code or setup.budget)
+    if allows_teacher and (summary is None or json.loads(summary)["data"] == "images"):
         # Imported here, because only sites with photos install Pillow.
         from fedbus.tools.sites.photos.overview import found_lines
 

@@ -31,7 +31,7 @@ def result_text(view: RunView) -> str:
 
 
 def steps_after_a_round(run: str) -> tuple[str, ...]:
-    """Return the lines on how a run goes on whose sites label their own photos."""
+    """Return the lines on how to continue a run whose sites label their own photos."""
     return (
         "each owner can correct labels on the page that the site's log names; about ten help most",
         "you cannot see whether they have, so ask them",

@@ -126,7 +126,7 @@ def _is_success(view: RunView) -> bool:
 
 
 async def _watch_as_json(bus: EventBus, run: str, since: int) -> bool:
-    # Only all of its events tell whether a run is idle.
+    # Whether a run is idle is known only after all its events are read.
     can_be_idle = (await find_run(bus, run)).config.rounds_on_request
     view = RunView(run)
     is_current = False

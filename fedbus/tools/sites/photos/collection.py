@@ -105,10 +105,10 @@ class Collector:
     def collect(self, check: Callable[[], None] | None = None) -> Collection:
         """Return the photos that the site has now, and pass the new ones through the encoder.
 
-        If no photo has changed, this returns the same object again. ``check`` is called beside that of the run.
+        If no photo has changed, this returns the same object again. ``check`` is called as well as the run's check.
 
         Raises:
-            SiteProblemError: the site's data are no photos, or cannot be read. If they could be read before, that is
+            SiteProblemError: the site's data are not photos, or cannot be read. If they could be read before, that is
                 only logged, and the earlier photos stay.
         """
 
@@ -165,7 +165,7 @@ class Collector:
         return Collection(training, held_out, self._teacher, self._thumbnail)
 
     def _distinct(self, files: Sequence[PhotoFile], ids: Mapping[str, str]) -> dict[str, PhotoFile]:
-        """Return one file for each photo, in the order of the ids. A photo with a copy in the training trains."""
+        """Return one file for each photo, in the order of the ids. If any copy is for training, so is the photo."""
         by_id = defaultdict(list)
         for file in files:
             if file.source.name in ids:
@@ -205,8 +205,10 @@ class Collector:
         known |= new_sides(candidates, known, record.secret(), self._setup.min_count)
         sides = {id_: Side(known[id_], file.source.name) for id_, file in photos.items()}
         record.add_sides({id_: side for id_, side in sides.items() if side != stored.get(id_)})
-        if trained := [file.source.name for id_, file in photos.items() if file.is_held_out and not known[id_]]:
-            self._note(f"photos that were for training before stay so, and are no test photos: {counted(trained)}")
+        set_aside = {id_: file.source.name for id_, file in photos.items() if file.is_held_out}
+        trained = [name for id_, name in set_aside.items() if not known[id_]]
+        if trained:
+            self._note(f"earlier training photos stay in training, and are not used as test photos: {counted(trained)}")
         return known
 
     def _photos(self, folder: Path, files: Mapping[str, PhotoFile], record: Record) -> Photos:

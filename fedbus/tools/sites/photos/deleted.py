@@ -36,9 +36,9 @@ class Collected(NamedTuple):
 
 
 COLLECTED = WeakKeyDictionary[object, Collected]()
-"""By the collector of each open run."""
+"""What each open run has last found, keyed by its collector."""
 COLLECTING = threading.Lock()
-"""Is held while photos are collected or erased. So a second run waits for the pass of the first, and repeats none."""
+"""Held while photos are collected or erased. So a second run waits for the first run's pass, and reuses it."""
 
 
 async def keep_erasing(setup: SiteSetup, site_folder: Path, changes: Callable[[], int]) -> None:

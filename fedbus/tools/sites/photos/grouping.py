@@ -36,7 +36,7 @@ class KeptGroup:
     """What a site remembers of a group.
 
     Attributes:
-        sketches: those of its photos, by id, also of the removed ones.
+        sketches: the sketch of each of its photos, by id, including removed photos.
         size: the number of different photos in it, or of persons if they are known.
         means: by encoder, the mean of the features of length 1, followed by their mean length.
     """
@@ -54,7 +54,7 @@ class PresentPhotos:
         encoder: a name that changes with the features of a photo.
         features: [photos, width].
         weights: how much each photo counts in each class, [photos, classes].
-        sketch: returns that of the photo with an index. It is called only for ids that are in no group.
+        sketch: returns the sketch of the photo with an index. It is called only for ids that are in no group.
     """
 
     ids: Sequence[str]

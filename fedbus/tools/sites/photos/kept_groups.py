@@ -58,13 +58,13 @@ def kept_groups(
     """Return the groups whose sums may leave, after storing them. Log how many photos are in none.
 
     Args:
-        ids: those of the site's present training photos, to which all indices refer.
+        ids: the ids of the site's present training photos, to which all indices refer.
         features: [photos, width], from the run's encoder.
         weights: how much each photo counts in each class, [photos, classes].
         picture_of: returns the photo with an index, in any size. Copies are recognised by it.
 
     Raises:
-        SiteProblemError: the record of the earlier groups is lost or damaged, or the features are no numbers.
+        SiteProblemError: the record of the earlier groups is lost or damaged, or the features are not finite.
         LaterFormatError: a later version has written it.
     """
     if not np.isfinite(features).all():
@@ -84,7 +84,7 @@ def kept_groups(
         grouping = grouping_of(kept, photos, min_count, run.check)
         if grouping.kept != kept:
             write_groups(path, grouping.kept)
-        # This also makes up for a note that a kill has prevented.
+        # This also adds the note if an earlier process was killed before writing it.
         if (count := _count(grouping.kept)) > noted:
             line = f"{number_of(count, 'photos')} in {number_of(len(grouping.kept), 'groups')} so far"
             write_note(folder, "grouped", study=run.started.run, lines=[line], record={"photos": count})
@@ -97,7 +97,8 @@ def _encoder_of(run: SiteRun, width: int) -> str:
     """Return a digest of the frozen layers and their input. It depends neither on the classes nor on the engine."""
     manifest = run.manifest
     assert isinstance(manifest, ArtifactManifest)
-    layers = [file.sha256 for role, file in sorted(manifest.files.items()) if "prefix" in role or role == "weights"]
+    roles = [role for role in sorted(manifest.files) if "prefix" in role or role == "weights"]
+    layers = [manifest.files[role].sha256 for role in roles]
     inputs = manifest.model.model_dump_json(exclude={"classes", "parameters_total"})
     return hashlib.sha256(f"{layers} {inputs} {width}".encode()).hexdigest()
 

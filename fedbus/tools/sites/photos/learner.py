@@ -71,7 +71,7 @@ class PhotoLearner(SiteLearner[Vector]):
         self._review = SiteReview(run.site_folder or run.folder, self._name, partial(log.warning, "%s: %s", self._name))
         self._labelled: _Labelled | None = None
         self._scorer: PhotoScorer | None = None
-        """That of ``_labelled``, once a round has needed its groups."""
+        """The scorer for ``_labelled``, once a round has needed its groups."""
         self._in_last_sums: _Labelled | None = None
 
     def read(self, file: Path) -> Vector:
@@ -84,7 +84,7 @@ class PhotoLearner(SiteLearner[Vector]):
         """Pass new photos through the encoder, and list them for the review."""
         collection = self._collector.collect(check)
         if self._labelled is None or collection is not self._labelled.collection:
-            # The encoder has taken some hundred megabytes.
+            # The encoder has used a few hundred megabytes.
             return_freed_memory()
         self._read_labels(collection)
 
@@ -146,7 +146,7 @@ class PhotoLearner(SiteLearner[Vector]):
         return Trained(NO_DELTA, max(1, taught.photos), sums=taught.integers())
 
     def evaluate(self, model: Vector, task: LocalTask) -> Problem:
-        """Return that there are no sums of losses. ``scores`` takes their place."""
+        """Report that there are no sums of losses. ``scores`` takes their place."""
         return "no_evaluate"
 
     def scores(self, model: Vector) -> PhotoScores:
@@ -195,5 +195,5 @@ def _checked_shape(run: SiteRun) -> HeadShape:
     """Return the shape of the run's head. Raise SiteProblemError unless it has the run's classes."""
     manifest = run.manifest
     if not isinstance(manifest, ArtifactManifest) or tuple(manifest.model.classes) != run.dataset.classes:
-        raise SiteProblemError("failed", "the run's model has other classes than the run")
+        raise SiteProblemError("failed", "the model's classes differ from the run's")
     return head_shape(run.started.config, manifest)

@@ -37,13 +37,13 @@ _FEWEST_FOR_A_SPEED = 8
 """The first photos also wait for the encoder to warm up."""
 _FIRST_REPORT_S = 5.0
 _REPORT_EVERY_S = 60.0
-"""The interval between two lines on the progress doubles up to this."""
+"""The interval between two progress lines doubles up to this."""
 _WAITING_PER_CORE = 2
 log = logging.getLogger(__name__)
 
 
 class Unreadable(NamedTuple):
-    """Why a version of a file is no photo."""
+    """Why a version of a file is not a photo."""
 
     stamp: str
     reason: str

@@ -32,7 +32,8 @@ def found_lines(setup: SiteSetup) -> list[str]:
     lines = [f"found {number_of(len(photos), 'photos')}"]
     if set_aside := sum(file.is_held_out for file in photos):
         lines[0] += f", of which {set_aside:,} are set aside for scores"
-    if labels := Counter(file.source.label for file in photos if file.source.label):
+    labels = Counter(file.source.label for file in photos if file.source.label)
+    if labels:
         lines.append(f"labels: {_with_counts(labels)}")
     folders = Counter(PurePosixPath(file.source.name).parent.name for file in photos)
     del folders[""]

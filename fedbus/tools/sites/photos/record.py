@@ -22,7 +22,7 @@ from fedbus.data.image_format import GreyRange
 from fedbus.tools.sites.learner import SiteProblemError
 
 RECORD = Path(".photos", "photos.sqlite")
-"""Its place in the site's folder. That may be the folder of the photos, in which hidden files are no data."""
+"""The record's path in the site's folder. That may also be the photo folder, where hidden files are ignored."""
 _FORMAT = StoredFormat("the record of photos", 1)
 _TABLES = (
     "facts (name TEXT PRIMARY KEY, value TEXT NOT NULL)",
@@ -80,7 +80,7 @@ class Record:
         return {row[0]: SeenFile(*row) for row in self._database.execute("SELECT * FROM files")}
 
     def photos_by_content(self) -> dict[str, str]:
-        """Return the photo that each content of a file shows."""
+        """Return the photo for each digest of a file's content."""
         return dict(self._database.execute("SELECT * FROM contents"))
 
     def with_features(self, encoder: str) -> set[str]:

@@ -27,7 +27,7 @@ def teacher_of(run: SiteRun) -> CaptionTeacher:
         raise SiteProblemError("failed", "the run has no teacher", hint=_HINT)
     teacher = CaptionTeacher.read(run.file_of(run.dataset.teacher).read_bytes())
     if sorted(teacher.classes) != sorted(run.dataset.classes):
-        raise SiteProblemError("failed", "the teacher has other classes than the run", hint=_HINT)
+        raise SiteProblemError("failed", "the teacher's classes differ from the run's", hint=_HINT)
     return teacher
 
 
@@ -36,7 +36,7 @@ class RunEncoder:
 
     Attributes:
         input: how photos are resized for them.
-        digest: of all that the features depend on. It is the same in a run with other classes.
+        digest: covers everything that the features depend on. It is the same in a run with other classes.
     """
 
     def __init__(self, run: SiteRun, width: int) -> None:
@@ -54,7 +54,7 @@ class RunEncoder:
         self.digest = hashlib.sha256(f"{layers.hex()} {self.input.resizing} {width}".encode()).hexdigest()[:32]
 
     def opened(self, callers: int) -> Encode:
-        """Load the layers for so many threads. They take some hundred megabytes, until the result is dropped."""
+        """Load the layers for this many threads. They take a few hundred megabytes until the result is dropped."""
         manifest = self._manifest
         files = {role: self._run.file_of(file.ref) for role, file in self._choice.files(manifest).items()}
         engine = open_engine(manifest, files, choice=self._choice, callers=callers)

@@ -35,7 +35,7 @@ from fedbus.tools.sites.photos.collection import Collection, Photos
 FEWEST_TEST_PHOTOS = 10
 """With fewer true labels, an accuracy says next to nothing."""
 LABELS_FOR_A_SKIP = 4
-"""The owner may skip one test photo for so many labelled ones, because a photo can show none of the classes."""
+"""The owner may skip one test photo for every this many labelled ones, because a photo may show none of the classes."""
 HOW_TO_TRAIN_ALONE = (
     "For a model of your photos alone, install the whole fedbus, and run `fedbus demo --data FOLDER --classes "
     "NAME,NAME`. It does not use the labels of this review."
@@ -72,7 +72,7 @@ class TrueLabels(NamedTuple):
 
     @classmethod
     def of(cls, held_out: Photos, reviewed: Mapping[int, int]) -> TrueLabels:
-        """Take those of folders, and those that the owner has given to test photos."""
+        """Take the labels from folders, and the ones that the owner has given to test photos."""
         offered = [photo for photo in range(len(held_out)) if photo not in held_out.labels]
         given = {photo: reviewed[photo] for photo in offered if photo in reviewed}
         sample = offered[: random_sample([photo in given for photo in offered])]
@@ -93,8 +93,8 @@ class PhotoScores:
     Attributes:
         accuracy: on the photos with true labels.
         agreement: on all training photos with a label or a guess. It never leaves.
-        grouped_agreement: on those of them that are in groups.
-        persons: how many are behind each measure that may leave. Without known persons, each photo is one.
+        grouped_agreement: on the subset of these photos that is in groups.
+        persons: how many people are behind each measure that may leave. Without known persons, each photo is one.
     """
 
     accuracy: SideBySide | None
@@ -164,7 +164,7 @@ class PhotoScorer:
 
     Attributes:
         lesson: that of ``collection.training``.
-        groups: those of the same photos. There may be none.
+        groups: the groups of the same photos. There may be none.
         test_labels: the classes that the owner has given to test photos, by their indices in ``collection.held_out``.
             The review must offer them in that order. A class that the run lacks is ``NO_CLASS``.
     """

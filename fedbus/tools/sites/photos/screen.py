@@ -20,7 +20,7 @@ def taught_lines(setup: SiteSetup, config: RunConfig, on_groups: Iterable[str]) 
     )
     yield (
         "sends with these sums: which classes you have given to any photo, whether you have given at least "
-        f"{LABELS_OF_A_REVIEW} labels (else your photos count less), and how many photos keep the teacher's class"
+        f"{LABELS_OF_A_REVIEW} labels (if not, your photos count less), and how many photos keep the teacher's class"
     )
     yield from on_groups
     yield (

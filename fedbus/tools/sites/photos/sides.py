@@ -1,11 +1,11 @@
 """Decide which of a site's photos are held out. The first of these rules that applies decides:
 
-1. A photo keeps its side for ever, because one that was in a group is no test photo. So does a file that is edited.
+1. A photo keeps its side for ever, even if its file is edited, because a grouped photo cannot be a test photo.
 2. If the owner has set photos aside, as in ``test/``, these are held out, and no others.
 3. Of a folder that is sorted by class, a fifth of the new photos is held out.
-4. A site without held-out photos draws test photos among its new loose ones, if these are enough.
+4. A site without held-out photos draws test photos among its new loose ones, if there are enough.
 
-A lot decides in a draw. It follows from a photo's content and from the site's secret, so nobody can foresee it.
+The order of a draw follows from each photo's content and from the site's secret, so nobody can predict it.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from fedbus.data.preparing.options import HELD_OUT_SHARE
 from fedbus.data.splits import MIN_USERS
 
 FEWEST_LOOSE = 100
-"""With fewer loose photos, the training would miss the test photos."""
+"""With fewer loose photos, training cannot spare any as test photos."""
 TEST_SHARE = 0.1
 FEWEST_TESTS = 20
 """An accuracy on fewer photos is too uncertain to be worth their labels."""
 MOST_TESTS = 50
 """Nobody wants to label more."""
 SORTED_SHARE = 2 / 3
-"""If fewer photos have labels, a person has picked these, and they are no random sample."""
+"""If fewer photos have labels, a person has picked them, so they are not a random sample."""
 
 
 class Candidate(NamedTuple):
@@ -39,7 +39,7 @@ class Candidate(NamedTuple):
 
 
 def number_of_test_photos(loose: int) -> int:
-    """Return how many of so many loose photos a site keeps out of the training, for its owner to label."""
+    """Return how many of its loose photos a site keeps out of training, for its owner to label."""
     if loose < FEWEST_LOOSE:
         return 0
     return min(max(round(TEST_SHARE * loose), FEWEST_TESTS), MOST_TESTS)
@@ -73,7 +73,7 @@ def new_sides(photos: Sequence[Candidate], known: Mapping[str, bool], secret: by
         wanted = 0 if has_tests else number_of_test_photos(sum(map(len, free)))
     spare = sum(not (known.get(photo.id) or sides.get(photo.id)) for photo in photos) - min_count
     for unit in sorted(free, key=lambda unit: hmac.digest(secret, min(unit).id.encode(), "sha256")):
-        # A person is taken if that comes closer to the wanted number.
+        # A person's photos are held out if that brings the count closer to the wanted number.
         if len(unit) < 2 * wanted and len(unit) <= spare:
             sides |= {photo.id: True for photo in unit}
             wanted -= len(unit)

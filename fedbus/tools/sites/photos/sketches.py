@@ -1,4 +1,4 @@
-"""Recognise copies of a photo by its *sketch*: 32 × 32 grey pixels, which a copy must have everywhere.
+"""Recognise copies of a photo by its *sketch*: 32 × 32 grey pixels, all of which a copy must match.
 
 Features cannot do that. With SigLIP 2, a resized copy is farther from its photo than many other photos are. Nor can
 likeness as a whole, because all photos of a fixed camera are alike. Sketches also stay the same with another encoder.
@@ -37,7 +37,7 @@ def originals_of(known: Sketches, new: Sketches, check: Callable[[], None]) -> I
     """Return for each new sketch the earlier one that it copies, or itself, as an index into ``[*known, *new]``.
 
     Only the nearest original is compared pixel by pixel, so it takes no longer if all photos are alike.
-    A copy is nobody's original. Otherwise, a slow video would be a single photo.
+    A copy never serves as an original. Otherwise, a slowly changing video would count as a single photo.
     """
     if not len(new):
         return np.empty(0, np.intp)

@@ -48,7 +48,7 @@ def check_labelled(source: SiteSource, setup: SiteSetup) -> None:
 def needs_teacher(setup: SiteSetup, problem: SiteProblemError) -> bool:
     """Return whether this problem with a summary leaves the site free for runs with a teacher, and log that."""
     if problem.problem != "no_labels":
-        # Such a run's classes answer which folders are classes, and it can do without a broken table.
+        # Such a run's classes settle which folders are classes, and the run can ignore a broken table.
         if not (isinstance(problem.__cause__, PreparationError | TableError) and has_images(setup.data)):
             return False
         with data_errors_as_problems(), ExitStack() as stack:

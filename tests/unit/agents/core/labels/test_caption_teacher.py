@@ -1,4 +1,4 @@
-"""A teacher keeps its answers as bytes, and a site refuses bytes that are no teacher."""
+"""A teacher keeps its answers as bytes, and a site refuses bytes that are not a teacher."""
 
 import json
 
@@ -36,11 +36,11 @@ def test_a_teacher_needs_no_broad_caption():
     ("changes", "reason"),
     [
         ({"captions": ROWS[:1]}, "1 captions for 3 classes"),
-        ({"captions": ROWS[0]}, "no matrices"),
-        ({"captions": ROWS[:2].astype(np.float64)}, "no matrices"),
+        ({"captions": ROWS[0]}, "not float32 matrices"),
+        ({"captions": ROWS[:2].astype(np.float64)}, "not float32 matrices"),
         ({"captions": 2 * ROWS[:2]}, "length 1"),
         ({"broad_captions": np.full((1, 4), np.nan, np.float32)}, "length 1"),
-        ({"broad_captions": np.eye(3, dtype=np.float32)}, "common width"),
+        ({"broad_captions": np.eye(3, dtype=np.float32)}, "differ in width"),
         ({"classes": ["leek", "leek"]}, "named twice"),
         ({"scale": float("nan")}, "scale"),
         ({"scale": 0}, "scale"),
@@ -56,7 +56,7 @@ def test_impossible_values_are_refused(changes, reason):
 
 def test_other_bytes_are_refused():
     for data in (b"", TEACHER.to_bytes()[:-1], save({"captions": ROWS})):
-        with pytest.raises(InvalidTeacherError, match="no safetensors object"):
+        with pytest.raises(InvalidTeacherError, match="not a safetensors object"):
             CaptionTeacher.read(data)
     with pytest.raises(InvalidTeacherError, match="more than 16 MB"):
         CaptionTeacher.read(bytes(MAX_TEACHER_BYTES + 1))
@@ -66,7 +66,7 @@ def test_other_bytes_are_refused():
 
 def test_a_teacher_has_to_fit_the_run():
     TEACHER.check_fit(("other", "leek", "Äpfel"), 4)
-    with pytest.raises(InvalidTeacherError, match="other classes"):
+    with pytest.raises(InvalidTeacherError, match="classes differ"):
         TEACHER.check_fit(("leek", "Äpfel"), 4)
     with pytest.raises(InvalidTeacherError, match="takes 4 features"):
         TEACHER.check_fit(TEACHER.classes, 768)

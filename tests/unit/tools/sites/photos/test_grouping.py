@@ -18,7 +18,7 @@ from fedbus.tools.sites.photos.sketches import SKETCH_SIZE, originals_of, sketch
 
 WIDTH, CLASSES, SCENES = 160, 3, 120
 FEATURES = unit_rows(np.random.default_rng(0).normal(size=(SCENES, WIDTH)))
-"""Those of each scene. A photo is a scene's number, or a copy such as "7 copy 2". All its copies have the same."""
+"""The features of each scene, shared by all its copies. A photo is a scene's number, or a copy such as "7 copy 2"."""
 
 
 def scene_of(photo: int | str) -> int:
