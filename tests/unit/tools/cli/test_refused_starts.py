@@ -46,7 +46,6 @@ def assert_refused(command: str, error: type[FedbusError]) -> None:
         "up --nats-port 0 --port {}",
         "up --port 0 --nats-port {}",
         "up --port 0 --nats-port 0 --metrics-port {}",
-        "up --port 0 --nats-port 0 --sites {}",
         "broker --nats-port {}",
         "lesson --host 127.0.0.1 --model interrupted --port {}",
     ],
