@@ -57,7 +57,7 @@ test.each([
     checked_at: new Map(checked.map((name) => [name, time])),
     summed_at: new Map(summed.map((name) => [name, time])),
     tasks: new Map(),
-    score: null,
+    evaluated_at: null,
     model: null,
   } as unknown as RoundView;
   const view = { finished_at, real_users: new Map(), has: {} } as unknown as RunView;
