@@ -143,11 +143,10 @@ class LearnedClasses:
         else:
             cause = "all updates were empty"
         if self._at_sites:
-            enough = "classes that have --min-count training examples"
-            if self._started.config.has_class_sums:
-                # The events do not say whether the examples are photos.
-                enough = "groups of --min-count different photos, or on classes that have so many texts"
-            advice = f"a site trains only on {enough}, so the sites must add examples, or join with a lower --min-count"
+            advice = (
+                "a site trains only on classes that have --min-count training examples, or on groups of that many "
+                "different photos, so the sites must add examples, or join with a lower --min-count"
+            )
         elif learned:
             advice = "give the users labelled examples of at least two classes"
         else:

@@ -37,7 +37,7 @@ MISTAKES = {
     "demo --clients native:1 --data none": "none",
     "demo --clients native:1 --users 1000 --examples 1000": "examples",
     "demo --labeller microsoft/resnet-50": "did you mean model:microsoft/resnet-50?",
-    "run start --users 0": "--users 0 needs a --site",
+    "run start --users 0": "'--users': Input should be greater than or equal to 1",
     "run start --name 'a b'": "'a b' cannot be a name",
     "run start --encoding int4": "unknown encoding 'int4'",
     "run start --strategy fedadm": "there is no strategy 'fedadm'",

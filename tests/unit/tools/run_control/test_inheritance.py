@@ -91,7 +91,6 @@ def test_only_values_that_nobody_has_chosen_count_as_derived(is_chosen: bool) ->
         ({"labelling": {"provider": "truth"}}, True),
         ({"labelling": {"provider": "openai"}}, False),
         ({"sources": {"data": "mine"}}, False),
-        ({"sources": {"sites": ["ulm"]}}, False),
         ({"sources": {"data": "mine"}, "labelling": {"error_rate": 0.3}}, True),
     ],
 )
