@@ -187,7 +187,7 @@ def test_a_site_with_few_photos_or_only_copies_sends_zeros(rehearsal: Rehearsal)
 
 
 def test_a_run_that_learns_nothing_fails(rehearsal: Rehearsal) -> None:
-    with pytest.raises(FedbusError, match="groups of --min-count different photos"):
+    with pytest.raises(FedbusError, match="groups of that many different photos"):
         rehearsal.run(oslo=USUAL[:9], bern=USUAL[9:18])
 
 
