@@ -18,6 +18,7 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks.common import write
+from benchmarks.labels.encoded import FORMAT
 from benchmarks.labels.plain_script import PENALTIES
 from benchmarks.labels.sets import FURTHER_SETS, SETS, PhotoSet
 from benchmarks.labels.teaching import Floats, Training, raw_labels_of
@@ -27,7 +28,7 @@ from fedbus.agents.core.learning.class_sums import unit_rows
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.class_sums.memory import weighted_head
-from fedbus.data.image_format import ImageFormat, Resizing
+from fedbus.data.image_format import Resizing
 from fedbus.data.images.decoding import read_image
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 
@@ -42,8 +43,6 @@ TRUE_LABELS_PER_CLASS = 5
 FEW, MORE = 20, 50
 """A person labels so many photos."""
 _ALL_SETS = SETS | FURTHER_SETS
-_FORMAT = ImageFormat(size=224, channels=3)
-"""The input of all backbones."""
 Figures = dict[str, dict[str, list[float]]]
 """The value of each seed, by the table and the row."""
 
@@ -74,7 +73,7 @@ def measure(photo_set: PhotoSet, clones: Path, backbones: Sequence[str], seeds: 
     photos = train | test
     classes = sorted(set(photos.values()))
     truth = np.array([classes.index(name) for name in photos.values()])
-    images = [read_image(photo, _FORMAT, Resizing()) for photo in photos]
+    images = [read_image(photo, FORMAT, Resizing()) for photo in photos]
     raw_labels = raw_labels_of(images, classes)
     guesses = np.array([classes.index(raw_label.text or "") for raw_label in raw_labels])
     tested = np.arange(len(train), len(photos))

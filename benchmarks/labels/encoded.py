@@ -22,7 +22,8 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.decoding import read_image
 
-_FORMAT = ImageFormat(size=224, channels=3)
+FORMAT = ImageFormat(size=224, channels=3)
+"""The input of all backbones."""
 
 
 class Encoded(NamedTuple):
@@ -46,7 +47,7 @@ def encoded(photos: Photos) -> Encoded:
     classifier = ZeroShotClassifier(model, classes, LabellerSettings().min_probability_of(SIGLIP), {})
 
     def features_of(photo: Path) -> Floats:
-        return model.image_features([read_image(photo, _FORMAT, Resizing())]).astype(np.float64)
+        return model.image_features([read_image(photo, FORMAT, Resizing())]).astype(np.float64)
 
     with ThreadPoolExecutor(available_cores()) as threads:
         features = np.concatenate([*threads.map(features_of, photos)])

@@ -156,7 +156,8 @@ class PhotoListing:
         problems = {row.source.name: problem for row in rows if (problem := _problem_of(row.source))}
         if problems:
             self.note(f"{table} has {number_of(len(problems), 'rows')} that cannot be used: {with_reasons(problems)}")
-        rows = [row for row in rows if row.source.name in files and row.source.name not in problems]
+        usable = [row for row in rows if row.source.name not in problems]
+        rows = [row for row in usable if row.source.name in files]
         count = sum(row.source.label is not None for row in rows)
         hint = "" if count else "; if a column has their classes, join with --map COLUMN=label"
         self.note(f"{table} has labels for {number_of(count, 'photos')}{hint}")
@@ -174,7 +175,8 @@ class PhotoListing:
 
     def _labelled(self, source: SiteSource) -> Iterator[PhotoFile]:
         """Yield the photos of both parts, with the classes and persons that they name."""
-        photos = [photo for part in (source.data, source.held_out) if isinstance(part, list) for photo in part]
+        parts = [part for part in (source.data, source.held_out) if isinstance(part, list)]
+        photos = [photo for part in parts for photo in part]
         lookup = FolderLookup(self.classes)
         renamed = photo_classes(self.rules)
         indices = {}

@@ -23,7 +23,7 @@ def raw_labels_of(teacher: CaptionTeacher, features: NDArray[np.float32]) -> lis
     """Return the raw labels for the image encoder's features [n, width]."""
 
     def raw_label(probabilities: NDArray[np.float64], embedding: NDArray[np.float16]) -> RawLabel:
-        # Doubt between two classes is no reason to leave a photo out. Only one that fits none of them gets no label.
+        # A photo that could be either of two classes gets a label. Only a photo that fits no class is left out.
         failure = "" if probabilities.sum() >= teacher.min_probability else "unknown"
         best = likeliest(teacher.classes, probabilities, least=0)
         return replace(best, failure=failure, embedding=embedding.tobytes())

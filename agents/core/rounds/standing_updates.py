@@ -15,8 +15,8 @@ from fedbus.bus.schemas.values import Ref
 class StandingRound(RoundState):
     """Closes once every site has an update or is excused, however few updates count.
 
-    The updates that stand follow from the events, and are the stored objects of their own rounds. So keeping them takes
-    no further space, and erasing a run's updates erases them.
+    The events tell which update of each site is the latest, and its round has already stored it. So keeping it takes
+    no further space, and erasing a run's updates erases it too.
 
     Attributes:
         earlier: for each site, its latest update in the models before this round.

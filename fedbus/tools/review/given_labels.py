@@ -24,13 +24,16 @@ class GivenLabels:
 
     def of(self, photos: Sequence[str]) -> dict[int, str]:
         """Return the run's class of each photo that has one, by its index."""
-        given = ((index, self._given.get(photo)) for index, photo in enumerate(photos))
+        given = self._by_index(photos).items()
         return {index: self._class_of[label] for index, label in given if label in self._class_of}
 
     def with_other_class(self, photos: Sequence[str]) -> dict[int, str]:
         """Return each label that names none of the run's classes, by the index of its photo."""
-        given = ((index, self._given.get(photo)) for index, photo in enumerate(photos))
-        return {index: label for index, label in given if label and label not in self._class_of}
+        given = self._by_index(photos).items()
+        return {index: label for index, label in given if label not in self._class_of}
+
+    def _by_index(self, photos: Sequence[str]) -> dict[int, str]:
+        return {index: self._given[photo] for index, photo in enumerate(photos) if photo in self._given}
 
     def note_unused(self, photos: Sequence[str], note: Note, *, carried: Set[str] = frozenset()) -> None:
         """Note the labels whose class or photo the run lacks. ``carried`` are earlier ids of its photos."""
