@@ -55,8 +55,8 @@ export class Client {
   #stops = 0;
   /** The examples of the latest `use`. Each call makes a new object, so `#begin` notices a change by identity. */
   #own: Own | null = null;
-  /** Resolves when all calls of `use` and `add` so far have ended. */
-  #conversions: Promise<unknown> = Promise.resolve();
+  /** Resolves when all calls of `use`, `add` and `forget` so far have ended. */
+  #earlierCalls: Promise<unknown> = Promise.resolve();
   /**
    * What the person has last agreed to. Its `offer` is the text that they have read, and its `policy` the least privacy
    * that tasks must have. Its `own` says which run may use their examples.
@@ -156,6 +156,11 @@ export class Client {
    * last one, and the random name stays.
    */
   async forget(id?: string): Promise<void> {
+    // A later answer has to wait, or it would be deleted too.
+    return this.#beforeLaterCalls(this.#forget(id));
+  }
+
+  async #forget(id?: string): Promise<void> {
     await this.#visitor?.forget(id);
     await (await visitorScript()).forgetStored(id);
   }
@@ -164,9 +169,14 @@ export class Client {
   #inTurn<T>(examples: Examples, labels: Labels, work: (sent: Labelled) => Promise<T>): Promise<T> {
     // This call is only a check: it throws outside of a web page.
     engineSettings();
-    const done = Promise.all([labelled(examples, labels), this.#conversions]).then(([sent]) => work(sent));
-    this.#conversions = Promise.allSettled([this.#conversions, done]).then(() => undefined);
-    return done;
+    const done = Promise.all([labelled(examples, labels), this.#earlierCalls]).then(([sent]) => work(sent));
+    return this.#beforeLaterCalls(done);
+  }
+
+  /** Make later calls of `use` and `add` wait for `call`, and return it. */
+  #beforeLaterCalls<T>(call: Promise<T>): Promise<T> {
+    this.#earlierCalls = Promise.allSettled([this.#earlierCalls, call]).then(() => undefined);
+    return call;
   }
 
   /** Convert the examples of `use` for the only open run. Throws FedbusError if that run must not get them. */
@@ -251,7 +261,7 @@ export class Client {
     watchPolicy(document, [gateway.url, ...Object.values(settings.renamed!)], block, signal);
     for (;;) {
       // 1. Find out which kind of run the token opens.
-      await inSession(this.#conversions);
+      await inSession(this.#earlierCalls);
       const own = this.#own;
       const survey = await inSession(gateway.survey());
       if (survey.only?.has_visitors) {

@@ -5,7 +5,7 @@ import { inStore } from '../../src/objects/database';
 import type { ClientOptions, Offer } from '../../src/package/api';
 import { Client, Model } from '../../src/package/client';
 import type { Policy } from '../../src/privacy/policy';
-import { after, GATEWAY, idOf, pass, shardOf, signed, site, TOKEN, useWebsite } from './website';
+import { after, GATEWAY, holdStoredRuns, idOf, pass, shardOf, signed, site, TOKEN, useWebsite } from './website';
 
 useWebsite();
 
@@ -441,6 +441,18 @@ describe('a visitor', () => {
     expect(storedTexts()).toEqual([]);
     await add(client, 'a');
     expect(offers).toHaveLength(2);
+  });
+
+  test('keeps an answer that is added while a deletion ends', async () => {
+    const client = await withAnswer();
+    const release = holdStoredRuns();
+    const deleted = client.forget();
+    await pass();
+    const added = client.add(['bb'], ['spam']);
+    await pass();
+    await release();
+    await after(Promise.all([deleted, added]));
+    expect(storedTexts()).toEqual(['bb']);
   });
 
   test('changes and deletes answers without a gateway', async () => {

@@ -5,7 +5,7 @@ import type { About } from '../../src/package/api';
 import type { ChoiceDetail, FedbusClientElement, PredictionDetail } from '../../src/package/element';
 import * as ENGLISH from '../../src/package/words/english';
 import type { FitRequest } from '../../src/package/worker/fit_schedule';
-import { CLASSES, GATEWAY, idOf, pass, signed, site, TOKEN, useWebsite } from './website';
+import { CLASSES, GATEWAY, holdStoredRuns, idOf, pass, signed, site, TOKEN, useWebsite } from './website';
 
 useWebsite();
 
@@ -261,6 +261,17 @@ describe('a run with visitors', () => {
     await click('Delete all');
     await click('Yes, delete');
     expect([visible('.kept'), site.stored.size]).toEqual([[], 1]);
+  });
+
+  test('keeps a question that the visitor asks while a deletion ends', async () => {
+    await embed();
+    await share('a');
+    await click('Delete all');
+    const release = holdStoredRuns();
+    await click('Yes, delete');
+    await ask('bb');
+    await release();
+    expect([kept(), texts('.subject')]).toEqual([[], ['bb']]);
   });
 
   test('loads at once for a returning visitor, and shows their last answer', async () => {

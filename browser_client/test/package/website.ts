@@ -278,6 +278,17 @@ function storeInMemory(): void {
   vi.stubGlobal('IDBKeyRange', { upperBound: () => null });
 }
 
+/** Make the search for other runs' answers wait, as on a slow disk. The result lets it go on. */
+export function holdStoredRuns(): () => Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const { databases } = indexedDB;
+  vi.stubGlobal('indexedDB', { databases: () => promise.then(databases) });
+  return async () => {
+    resolve();
+    await pass();
+  };
+}
+
 function channelsInMemory(): void {
   const channels: Channel[] = [];
   class Channel extends EventTarget {

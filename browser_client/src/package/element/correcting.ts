@@ -254,16 +254,19 @@ class Correcting {
   /** Delete one stored answer, or all of them without `id`. */
   async #forget(id?: string): Promise<void> {
     if (id === undefined) this.#pending.clear();
-    await this.#client.forget(id);
     this.#closeQuestion();
+    await this.#client.forget(id);
   }
 
   async #relabel(id: string, label: Label): Promise<void> {
-    await this.#client.relabel(id, label);
     this.#closeQuestion();
+    await this.#client.relabel(id, label);
   }
 
-  /** Remove the present question after a change in the list, because it may show the answer as it was before. */
+  /**
+   * Remove the present question, because it may show an answer that is about to change. Do so before the change: by its
+   * end, the visitor may have asked the next question.
+   */
   #closeQuestion(): void {
     this.#consent.decide(/* agrees */ false);
     this.#question = null;
