@@ -19,6 +19,7 @@ from textwrap import shorten
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.disks import is_full, until_room
+from fedbus.bus.process.files import remove_half_written, replacing
 from fedbus.bus.process.private import private_file, private_folder
 from fedbus.bus.process.tasks import background, raise_first
 from fedbus.tools.system.launching import Child, Launcher
@@ -246,7 +247,9 @@ def _rotate(path: Path) -> None:
 
     A line written between the copy and the truncation is lost.
     """
-    shutil.copyfile(path, private_file(path.with_name(f"{path.name}.1")))
+    remove_half_written(path.parent)
+    with path.open("rb") as lines, replacing(path.with_name(f"{path.name}.1"), durable=False, mode=0o600) as copy:
+        shutil.copyfileobj(lines, copy)
     os.truncate(path, 0)
 
 

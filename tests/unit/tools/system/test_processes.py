@@ -127,7 +127,7 @@ async def test_a_log_that_exceeds_its_limit_is_rotated_while_its_process_keeps_w
 
         await wait_for(begins_with_a_later_line)
         assert rotated.stat().st_size > max_bytes
-        assert sorted(path.name for path in tmp_path.iterdir()) == ["writer.log", "writer.log.1"]
+        assert sorted(path.name for path in tmp_path.glob("writer*")) == ["writer.log", "writer.log.1"]
 
 
 async def test_a_log_of_exactly_the_maximum_length_is_not_rotated(
