@@ -48,6 +48,7 @@ class Photos:
         features: the encoder's output, [photos, width].
         answers: those of the teacher.
         persons: who is on each photo, if the folders or a table say so.
+        once_loose: the indices of the photos that had no label when they got their side.
     """
 
     folder: Path
@@ -58,6 +59,7 @@ class Photos:
     answers: tuple[Answer, ...]
     classes: tuple[str, ...]
     persons: Persons = EACH_ROW
+    once_loose: frozenset[int] = frozenset()
 
     def __len__(self) -> int:
         return len(self.ids)
@@ -150,15 +152,18 @@ class Collector:
             reasons = with_reasons({name: file.reason for name, file in self._unreadable.items()})
             self._note(f"skipped {number_of(len(self._unreadable), 'files')}: {reasons}", logging.WARNING)
         photos = self._distinct(found.files, ids)
-        is_held_out = self._sides(photos, record)
+        sides = self._sides(photos, record)
         made_of = [(id_, file.source.name, file.label, file.person) for id_, file in photos.items()]
         if self._latest and made_of == self._made_of:
             return self._latest
         if grey_range := record.grey_range():
             write_atomically(self._run.own_grey_range, grey_range.model_dump_json().encode())
         training, held_out = (
-            self._photos(found.folder, {id_: file for id_, file in photos.items() if is_held_out[id_] is side}, record)
-            for side in (False, True)
+            self._photos(found.folder, files, sides, record)
+            for files in (
+                {id_: file for id_, file in photos.items() if not sides[id_].is_held_out},
+                {id_: file for id_, file in photos.items() if sides[id_].is_held_out},
+            )
         )
         self._made_of = made_of
         self._note(_in_words(training, held_out))
@@ -186,32 +191,38 @@ class Collector:
             self._note(f"photos whose copies have other classes get no label from them: {counted(contradicted)}")
         return photos
 
-    def _sides(self, photos: Mapping[str, PhotoFile], record: Record) -> dict[str, bool]:
-        """Return whether each photo is held out, after storing that."""
+    def _sides(self, photos: Mapping[str, PhotoFile], record: Record) -> dict[str, Side]:
+        """Return the side of each photo, after storing it."""
         stored = record.sides()
         known = {}
         if photos.keys() - stored.keys():
             # A run with a schema may have grouped them, or the record of the photos may be an old backup.
             known = {id_: False for group in read_groups(self._folder / GROUPS_FILE) for id_ in group.sketches}
-        known |= {id_: side.is_held_out for id_, side in stored.items()}
+        earlier = dict(stored)
         # A file that was edited, or saved again, still has its name.
-        replaced = {side.file: side.is_held_out for id_, side in stored.items() if id_ not in photos}
+        replaced = {side.file: side for id_, side in stored.items() if id_ not in photos}
         for id_, file in photos.items():
-            if file.source.name in replaced:
-                known.setdefault(id_, replaced[file.source.name])
+            if file.source.name in replaced and id_ not in known:
+                earlier.setdefault(id_, replaced[file.source.name])
+        known |= {id_: side.is_held_out for id_, side in earlier.items()}
         candidates = [
             Candidate(id_, file.label is not None, file.is_held_out, file.person) for id_, file in photos.items()
         ]
         known |= new_sides(candidates, known, record.secret(), self._setup.min_count)
-        sides = {id_: Side(known[id_], file.source.name) for id_, file in photos.items()}
+        sides = {}
+        for id_, file in photos.items():
+            was_loose = earlier[id_].was_loose if id_ in earlier else file.label is None
+            sides[id_] = Side(known[id_], was_loose, file.source.name)
         record.add_sides({id_: side for id_, side in sides.items() if side != stored.get(id_)})
         set_aside = {id_: file.source.name for id_, file in photos.items() if file.is_held_out}
         trained = [name for id_, name in set_aside.items() if not known[id_]]
         if trained:
             self._note(f"earlier training photos stay in training, and are not used as test photos: {counted(trained)}")
-        return known
+        return sides
 
-    def _photos(self, folder: Path, files: Mapping[str, PhotoFile], record: Record) -> Photos:
+    def _photos(
+        self, folder: Path, files: Mapping[str, PhotoFile], sides: Mapping[str, Side], record: Record
+    ) -> Photos:
         classes = self._run.dataset.classes
         ids = tuple(files)
         features = record.features(self._encoder.digest, ids, self._encoder.width)
@@ -228,6 +239,7 @@ class Collector:
             answers=tuple(self._answers[id_] for id_ in ids),
             classes=classes,
             persons=find_persons([table_of_users(persons, "person")]) if any(persons) else EACH_ROW,
+            once_loose=frozenset(index for index, id_ in enumerate(ids) if sides[id_].was_loose),
         )
 
     def _thumbnail(self, photo: str) -> bytes:

@@ -30,7 +30,7 @@ _TABLES = (
     "contents (content TEXT PRIMARY KEY, photo TEXT NOT NULL)",
     "thumbnails (photo TEXT PRIMARY KEY, jpeg BLOB NOT NULL)",
     "features (encoder TEXT, photo TEXT, floats BLOB NOT NULL, PRIMARY KEY (encoder, photo))",
-    "sides (photo TEXT PRIMARY KEY, is_held_out INTEGER NOT NULL, file TEXT NOT NULL)",
+    "sides (photo TEXT PRIMARY KEY, is_held_out INTEGER NOT NULL, was_loose INTEGER NOT NULL, file TEXT NOT NULL)",
 )
 _WAIT_S = 60.0
 _SECRET_BYTES = 32
@@ -54,9 +54,10 @@ class Passed(NamedTuple):
 
 
 class Side(NamedTuple):
-    """The side of a photo, and the name that its file had last."""
+    """The side of a photo, whether it got this without a label, and the name that its file had last."""
 
     is_held_out: bool
+    was_loose: bool
     file: str
 
 
@@ -130,13 +131,13 @@ class Record:
     def sides(self) -> dict[str, Side]:
         """Return the side of each photo that the site has ever had."""
         rows = self._database.execute("SELECT * FROM sides")
-        return {photo: Side(bool(is_held_out), file) for photo, is_held_out, file in rows}
+        return {photo: Side(bool(is_held_out), bool(was_loose), file) for photo, is_held_out, was_loose, file in rows}
 
     def add_sides(self, sides: Mapping[str, Side]) -> None:
         """Store the sides of new photos, and the new names of the others."""
-        rows: Iterable[tuple[str, bool, str]] = ((photo, *side) for photo, side in sides.items())
+        rows: Iterable[tuple[str, bool, bool, str]] = ((photo, *side) for photo, side in sides.items())
         with self._database:
-            statement = "INSERT INTO sides VALUES (?, ?, ?) ON CONFLICT (photo) DO UPDATE SET file = excluded.file"
+            statement = "INSERT INTO sides VALUES (?, ?, ?, ?) ON CONFLICT (photo) DO UPDATE SET file = excluded.file"
             self._database.executemany(statement, rows)
 
     def _fact(self, name: str) -> str:

@@ -72,14 +72,17 @@ class TrueLabels(NamedTuple):
 
     @classmethod
     def of(cls, held_out: Photos, reviewed: Mapping[int, int]) -> TrueLabels:
-        """Take the labels from folders, and the ones that the owner has given to test photos."""
-        offered = [photo for photo in range(len(held_out)) if photo not in held_out.labels]
-        given = {photo: reviewed[photo] for photo in offered if photo in reviewed}
+        """Take the labels that photos had when they were held out, and those that test photos have got since."""
+        # An owner can pick easy test photos by sorting them into folders, just as on the page.
+        at_once = {photo: label for photo, label in held_out.labels.items() if photo not in held_out.once_loose}
+        labels = {**reviewed, **held_out.labels}
+        offered = [photo for photo in range(len(held_out)) if photo not in at_once]
+        given = {photo: labels[photo] for photo in offered if photo in labels}
         sample = offered[: random_sample([photo in given for photo in offered])]
         usable = {photo: label for photo, label in given.items() if label != NO_CLASS}
         counted = {photo: usable[photo] for photo in sample if photo in usable}
         return cls(
-            {**held_out.labels, **counted},
+            {**at_once, **counted},
             skipped=sum(photo not in given for photo in sample),
             picked=len(usable) - len(counted),
             lacking=len(given) - len(usable),

@@ -229,6 +229,15 @@ def test_a_drawn_test_photo_stays_one_when_it_is_sorted_or_edited(site: Site) ->
     later = site.collect().held_out
     assert {Path(file).name for file in later.files} == set(first.files)
     assert labels_by_file(later) == {f"red/{sorted_file}": "red"}
+    assert later.once_loose == set(range(len(first)))
+
+
+def test_a_held_out_photo_that_came_with_its_label_never_counts_as_loose(site: Site) -> None:
+    write_photos(PHOTOS / "red", range(20))
+    assert site.collect().held_out.labels
+    (PHOTOS / "red").rename(PHOTOS / "unsorted")
+    later = site.collect().held_out
+    assert (len(later), later.labels, later.once_loose) == (4, {}, set())
 
 
 @pytest.mark.parametrize(("data", "count"), [("photos", 12), ("photos/export.csv", 5)])

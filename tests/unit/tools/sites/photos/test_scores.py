@@ -82,6 +82,16 @@ def test_a_label_of_a_class_that_the_run_lacks_is_no_skip():
     assert scores.lines()[-1].startswith("Not counted: 7 test photos with a class that this run lacks.")
 
 
+def test_easy_test_photos_that_are_sorted_into_folders_give_no_accuracy():
+    easy = {photo: photo % 3 for photo in range(30) if photo % 3 != 2}
+    held_out = replace(photos(30), labels=easy, once_loose=frozenset(range(30)))
+    picked = scores_of(photos(30), held_out)
+    assert sent(picked).measure == "agreement"
+    assert picked.lines()[-1].startswith("Not counted: 16 labelled test photos")
+    completed = scores_of(photos(30), held_out, tested=range(2, 30, 3))
+    assert sent(completed) == SideBySide(measure="accuracy", photos=30, teacher=20, own=20, shared=30)
+
+
 def test_the_minimum_counts_persons_if_the_site_knows_them():
     of_nine = replace(photos(30, in_folders=True), persons=Persons(np.arange(30) % 9))
     of_ten = replace(of_nine, persons=Persons(np.arange(30) % 10))
