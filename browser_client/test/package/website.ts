@@ -280,11 +280,12 @@ function storeInMemory(): void {
 
 /** Make the search for other runs' answers wait, as on a slow disk. The result lets it go on. */
 export function holdStoredRuns(): () => Promise<void> {
-  const { promise, resolve } = Promise.withResolvers<void>();
+  let release!: () => void;
+  const released = new Promise<void>((resolve) => (release = resolve));
   const { databases } = indexedDB;
-  vi.stubGlobal('indexedDB', { databases: () => promise.then(databases) });
+  vi.stubGlobal('indexedDB', { databases: () => released.then(databases) });
   return async () => {
-    resolve();
+    release();
     await pass();
   };
 }
