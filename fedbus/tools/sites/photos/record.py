@@ -23,7 +23,7 @@ from fedbus.tools.sites.learner import SiteProblemError
 
 RECORD = Path(".photos", "photos.sqlite")
 """The record's path in the site's folder. That may also be the photo folder, where hidden files are ignored."""
-_FORMAT = StoredFormat("the record of photos", 1)
+_FORMAT = StoredFormat("the record of photos", 2)
 _TABLES = (
     "facts (name TEXT PRIMARY KEY, value TEXT NOT NULL)",
     "files (name TEXT PRIMARY KEY, stamp TEXT NOT NULL, content TEXT NOT NULL)",
@@ -130,14 +130,17 @@ class Record:
 
     def sides(self) -> dict[str, Side]:
         """Return the side of each photo that the site has ever had."""
-        rows = self._database.execute("SELECT * FROM sides")
+        rows = self._database.execute("SELECT photo, is_held_out, was_loose, file FROM sides")
         return {photo: Side(bool(is_held_out), bool(was_loose), file) for photo, is_held_out, was_loose, file in rows}
 
     def add_sides(self, sides: Mapping[str, Side]) -> None:
         """Store the sides of new photos, and the new names of the others."""
         rows: Iterable[tuple[str, bool, bool, str]] = ((photo, *side) for photo, side in sides.items())
         with self._database:
-            statement = "INSERT INTO sides VALUES (?, ?, ?, ?) ON CONFLICT (photo) DO UPDATE SET file = excluded.file"
+            statement = (
+                "INSERT INTO sides (photo, is_held_out, was_loose, file) VALUES (?, ?, ?, ?) "
+                "ON CONFLICT (photo) DO UPDATE SET file = excluded.file"
+            )
             self._database.executemany(statement, rows)
 
     def _fact(self, name: str) -> str:
@@ -154,14 +157,18 @@ def opened_record(site_folder: Path) -> Iterator[Record]:
         private_file(path)
     try:
         with closing(sqlite3.connect(path, timeout=_WAIT_S)) as database:
-            migrate_database(database, path, _FORMAT, _create)
+            migrate_database(database, path, _FORMAT, _migrate)
             yield Record(database)
     except sqlite3.DatabaseError as error:
         hint = "restore it from a backup; a new one may hold out photos that earlier models have learned from"
         raise SiteProblemError("failed", f"cannot use {path.absolute()}: {error}", hint=hint) from error
 
 
-def _create(database: sqlite3.Connection) -> None:
+def _migrate(database: sqlite3.Connection) -> None:
+    if database.execute("PRAGMA table_info(sides)").fetchone():
+        # Format 1 cannot tell which photos were loose. If all count as loose, no picked label passes for a random one.
+        database.execute("ALTER TABLE sides ADD COLUMN was_loose INTEGER NOT NULL DEFAULT 1")
+        return
     for table in _TABLES:
         database.execute(f"CREATE TABLE {table}")
     database.execute("INSERT INTO facts VALUES ('secret', ?)", [secrets.token_hex(_SECRET_BYTES)])

@@ -314,6 +314,20 @@ def test_the_sites_own_files_among_the_photos_are_ignored(site: Site, caplog: py
     assert "skipped" not in caplog.text
 
 
+def test_a_record_of_format_1_keeps_its_sides_and_features(site: Site) -> None:
+    write_photos(PHOTOS / "red", range(20))
+    first = site.collect().held_out
+    with closing(sqlite3.connect(RECORD)) as database:
+        database.executescript("ALTER TABLE sides DROP COLUMN was_loose; PRAGMA user_version = 1")
+    later = site.collect().held_out
+    assert (later.ids, later.labels, site.work) == (first.ids, first.labels, {})
+    assert later.once_loose == set(range(4))
+    write_photos(PHOTOS / "red", range(20, 40))
+    grown = site.collect().held_out
+    assert len(grown) == 8
+    assert {grown.ids[index] for index in grown.once_loose} == set(first.ids)
+
+
 def test_a_later_or_damaged_record_is_refused(site: Site) -> None:
     write_photos(PHOTOS, range(3))
     site.collect()
