@@ -260,5 +260,6 @@ def _telling_folder(path: str) -> str:
     *folders, _ = _HELD_OUT_FOLDER.sub("", path).split("/")
     if any(map(is_unlabelled, folders)):
         return ""
-    telling = [name for name in folders if not is_plain(name) and part_name(name).part == WHOLE]
+    without_parts = [name for name in folders if part_name(name).part == WHOLE]
+    telling = [name for name in without_parts if not is_plain(name)]
     return telling[-1] if telling else ""

@@ -53,7 +53,7 @@ class StandingRound(RoundState):
         """Return the event to publish at ``now``, or None."""
         if not self.open or self.planned is None:
             return super().decide(now)
-        # The gateway excuses nobody before the quorum is met. If updates are rejected afterwards, the others still
-        # give a model, or the helpers find too few.
+        # The quorum needs no check here: the gateway excludes absent sites only once it is met. If updates are
+        # rejected after that, the remaining ones give a model, unless the helpers find too few of them.
         is_settled = len(self.counted) + len(self.excluded) >= self.planned.users
         return self._close("all") if is_settled else None

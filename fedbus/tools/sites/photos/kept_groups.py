@@ -97,8 +97,8 @@ def _encoder_of(run: SiteRun, width: int) -> str:
     """Return a digest of the frozen layers and their input. It depends neither on the classes nor on the engine."""
     manifest = run.manifest
     assert isinstance(manifest, ArtifactManifest)
-    roles = [role for role in sorted(manifest.files) if "prefix" in role or role == "weights"]
-    layers = [manifest.files[role].sha256 for role in roles]
+    frozen_roles = [role for role in manifest.files if "prefix" in role or role == "weights"]
+    layers = [manifest.files[role].sha256 for role in sorted(frozen_roles)]
     inputs = manifest.model.model_dump_json(exclude={"classes", "parameters_total"})
     return hashlib.sha256(f"{layers} {inputs} {width}".encode()).hexdigest()
 
