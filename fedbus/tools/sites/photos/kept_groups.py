@@ -29,7 +29,7 @@ from fedbus.data.wording import number_of
 from fedbus.tools.sites.audit import last_note, write_note
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.tools.sites.photos.grouping import Grouping, KeptGroup, PresentPhotos, grouping_of
-from fedbus.tools.sites.photos.sketches import sketch_of, stacked
+from fedbus.tools.sites.photos.sketches import SKETCH_SIZE, sketch_of, stacked
 from fedbus.tools.sites.photos.turns import in_turn
 
 GROUPS_FILE = "groups.npz"
@@ -141,6 +141,8 @@ def _groups_in(arrays: dict[str, Any]) -> list[KeptGroup]:
     for encoder in (name.removeprefix(_MEANS) for name in arrays if name.startswith(_MEANS)):
         for number, mean in zip(arrays[_OWNERS + encoder], arrays[_MEANS + encoder], strict=True):
             means[number][encoder] = mean
+    if arrays["sketches"].shape[1:] != (SKETCH_SIZE,):
+        raise ValueError("sketches of another size would not recognise copies")
     photos = zip(arrays["ids"].tolist(), arrays["sketches"], strict=True)
     sketches = [dict(islice(photos, count)) for count in arrays["counts"]]
     return [*map(KeptGroup, sketches, arrays["sizes"].tolist(), means, strict=True)]

@@ -136,6 +136,16 @@ def test_a_lost_old_or_damaged_record_stops_the_site(run: SiteRun, tmp_path: Pat
     assert sent(run, range(20)) == both
 
 
+def test_sketches_of_another_size_are_refused(run: SiteRun, tmp_path: Path) -> None:
+    record = tmp_path / GROUPS_FILE
+    sent(run, range(20))
+    with np.load(record) as stored:
+        arrays = {**stored, "sketches": np.zeros((20, 256), np.float16)}
+    np.savez(record, **arrays)
+    with pytest.raises(SiteProblemError, match="cannot read"):
+        sent(run, range(30))
+
+
 def test_a_later_format_is_refused(run: SiteRun, tmp_path: Path) -> None:
     np.savez(tmp_path / GROUPS_FILE, format=2)
     with pytest.raises(LaterFormatError):
