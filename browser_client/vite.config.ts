@@ -13,11 +13,11 @@ import { oneFilePlugin } from './plugins/one-file.ts';
 import { patchOrtPlugin } from './plugins/patch-ort.ts';
 
 /**
- * The HTML files of each build mode: dashboard, lesson and review, the viewer for reports, the kept model of a lesson,
- * and the harness for browser tests.
+ * The HTML files of each build mode: dashboard, lesson, review and site, the viewer for reports, the kept model of a
+ * lesson, and the harness for browser tests.
  */
 const PAGES: Readonly<Record<string, string[]>> = {
-  production: ['index.html', 'lesson.html', 'review.html'],
+  production: ['index.html', 'lesson.html', 'review.html', 'site.html'],
   viewer: ['viewer.html'],
   kept: ['kept.html'],
   harness: ['harness.html'],
