@@ -3,6 +3,7 @@
  * fedbus/tools/analysis/fit_tables.py writes, so numbers are formatted as in Python.
  */
 import type { Effect, FitResult } from '../../schemas/generated/results';
+import { textCell } from '../../tables/text_cell';
 import { warningsOf } from './notes';
 
 export const INTERCEPT = '(intercept)';
@@ -13,11 +14,6 @@ const LARGEST_EXPONENT = 700;
 /** Python writes a float outside these sizes with an exponent. */
 const SMALLEST_PLAIN = 1e-4;
 const LARGEST_PLAIN = 1e16;
-const FORMULA_START = /^[=+\-@]/;
-/** Control characters, line separators and marks of direction, as in bus/escapes.py. */
-const CONTROL = /[\p{Cc}\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
-const NAMED_ESCAPES: Record<string, string> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
-const NUMBER = /^\s*[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i;
 
 /** Return a header, and a row for each effect. */
 export function coefficientsCsv(result: FitResult): string {
@@ -39,18 +35,6 @@ function cellsOf(effect: Effect, hasRatio: boolean): string[] {
 }
 
 const ratioOf = (logarithm: number): number => (logarithm < LARGEST_EXPONENT ? Math.exp(logarithm) : Infinity);
-
-/** Quote a text for CSV. Put an apostrophe before one that a spreadsheet would run as a formula, unlike "-5". */
-function textCell(text: string): string {
-  const shown = text.replace(CONTROL, escapeOf);
-  const safe = FORMULA_START.test(shown) && !NUMBER.test(shown) ? `'${shown}` : shown;
-  return /[",]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
-}
-
-function escapeOf(control: string): string {
-  const digits = control.charCodeAt(0).toString(16);
-  return NAMED_ESCAPES[control] ?? (digits.length > 2 ? `\\u${digits}` : `\\x${digits.padStart(2, '0')}`);
-}
 
 /** Format a number as Python writes a float: `inf`, `2.0`, or `1e-05` with at least two digits in the exponent. */
 function numberCell(value: number | null): string {
