@@ -176,6 +176,11 @@ export async function deleteUnnumberedCache(): Promise<void> {
   if ('caches' in globalThis) await caches.delete(UNNUMBERED_CACHE_NAME).catch(() => false);
 }
 
+/** Delete all cached objects of this origin. */
+export async function deleteObjectCache(): Promise<void> {
+  if ('caches' in globalThis) await caches.delete(CACHE_NAME);
+}
+
 /**
  * Open the cache of objects from `folder`. Return null if `maxBytes` is 0, if the browser blocks storage, or if the
  * page has neither HTTPS nor the host localhost.

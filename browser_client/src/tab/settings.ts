@@ -78,7 +78,7 @@ export function readSettings(from: BrowserEnvironment): Settings {
 }
 
 /** Split a URL fragment such as `#token=…` or `#/some/view?token=…` into the token and the rest. */
-function splitToken(hash: string): { readonly token: string | null; readonly address: string } {
+export function splitToken(hash: string): { readonly token: string | null; readonly address: string } {
   const [view, parameters = ''] = hash.startsWith('#/') ? hash.split('?') : ['', hash.slice(1)];
   const query = new URLSearchParams(parameters);
   const token = query.get('token');
