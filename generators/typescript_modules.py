@@ -91,6 +91,7 @@ from fedbus.tools.experiments.state_file import SweepState
 from fedbus.tools.lesson import messages as lesson
 from fedbus.tools.review import messages as review
 from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
+from fedbus.tools.sites.tab import messages as tab
 from fedbus.tools.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
 from fedbus.tools.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LARGE_GAP, LITTLE_LEFT, WEAK_ACCURACY
 from fedbus.tools.views.doubts import BETTER_RECALL, USEFUL_AUC
@@ -336,6 +337,12 @@ MODULES = {
         constants={"MAX_CORRECTIONS": ("Most corrections in one request.", review.MAX_CORRECTIONS)},
         reads=[review.Review, review.Saved],
         sends={"NewCorrections": review.NewCorrections},
+    ),
+    "tab": Module(
+        "The messages between the page of a site and Python in its tab.",
+        constants={"MAX_TAB_PHOTOS": ("Most different photos in a tab.", tab.MAX_TAB_PHOTOS)},
+        reads=[tab.Refusal, tab.Study, tab.Guesses, tab.Listed, tab.Admitted, tab.Summed, tab.Scored],
+        sends={"PhotoPath": tab.PhotoPath, "OwnLabel": tab.OwnLabel},
     ),
     "tables": Module(
         "How the examples of a run were made from a table.",

@@ -7,8 +7,8 @@ from typing import Annotated
 from pydantic import Field
 
 from fedbus.bus.schemas.values import ClassName, Frozen
-from fedbus.tools.review.photos import ID_DIGITS
 
+ID_DIGITS = 16
 MAX_CORRECTIONS = 100
 """Most corrections in one request."""
 PhotoId = Annotated[str, Field(pattern=rf"^[0-9a-f]{{{ID_DIGITS}}}$")]

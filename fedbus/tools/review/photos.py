@@ -10,9 +10,9 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from fedbus.agents.core.labels.sources import image_digest
+from fedbus.tools.review.messages import ID_DIGITS
 
 Pixels = NDArray[np.uint8]
-ID_DIGITS = 16
 THUMBNAIL_SIDE = 320
 """Longest side. It fills a tile of the page on a dense screen."""
 _JPEG_QUALITY = 85
