@@ -128,11 +128,16 @@ class Evaluator:
         """Publish the evaluation of a round if all sites have sent theirs, also for the base model."""
         if await find_data(self._bus, ModelEvaluated, run=started.run, round=number):
             return
+        teaches = started.config.teaches_sites
+        # A hundred absent sites are excused at once, and each excuse would find the same failure.
+        if teaches and await find_data(self._bus, EvaluationFailed, run=started.run, round=number):
+            return
         evaluations = await self._user_evaluations(started, number)
         if not evaluations:
             return
-        of_base = await self._user_evaluations(started, 0)
-        if not of_base:
+        # Sites with a teacher compare each model with the teacher, and not with the base model.
+        of_base = [] if teaches else await self._user_evaluations(started, 0)
+        if not (of_base or teaches):
             return
         classes = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset)).classes
         evaluated = await pooled_evaluation(self._bus.objects, started, classes, of_base, evaluations)
@@ -143,7 +148,8 @@ class Evaluator:
     async def _user_evaluations(self, started: RunStarted, number: int) -> list[UserEvaluated]:
         """Return the evaluations of all sites for a round, or none if one is missing."""
         evaluations = []
-        for user in started.config.sites:
+        # Sites are excused in the order of their names, so the last is the most likely to be missing.
+        for user in sorted(started.config.sites, reverse=True):
             evaluation = await find_data(self._bus, UserEvaluated, run=started.run, round=number, user=user)
             if evaluation is None:
                 return []

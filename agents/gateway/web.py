@@ -140,6 +140,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         of_site("summary", sites.summary),
         of_site("status", sites.status),
         of_site("joined", sites.joined),
+        of_site("rounds", sites.round),
         of_site("evaluations", sites.evaluation),
         # The token of a WebSocket comes with its first message.
         public(WebSocketRoute("/ws", ClientSocket(driver, origins).__call__)),

@@ -217,6 +217,10 @@ class _Check:
             await self._check_model("base_model", data.base_model)
         if data.without:
             _require(self._config.allows_revisions, "without needs a run with the class sums of visitors")
+        if data.by or data.sites:
+            _require(self._config.rounds_on_request, "by and sites need a run whose sites label their own photos")
+            for site in filter(None, (data.by, *data.sites)):
+                self._check_site(site)
 
     async def _check_planned(self, data: events.RoundPlanned) -> None:
         await self._earlier(events.RoundStarted, round=data.round)

@@ -26,8 +26,8 @@ MAX_FEATURES = 2_560
 """Most inputs of a head. The time to solve it grows with their third power. BERT-base has 2,304."""
 MAX_STANDING_SUMS = 200_000_000
 """Most values in the latest updates of all sites, which the aggregator reads for each model. They take 1.6 GB."""
-ROUNDS_ON_REQUEST = 100
-"""The default of ``rounds`` if sites label their own photos."""
+ROUNDS_ON_REQUEST = 2_000
+"""The default of ``rounds`` if sites label their own photos. Each time that an owner sends takes one."""
 _MOST_LIKE_SITES = 20
 """Up to so many simulated users send Gram matrices as sites do, if each has more examples than a visitor."""
 _MOST_EXAMPLES_OF_A_VISITOR = 20

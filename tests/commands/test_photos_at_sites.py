@@ -27,7 +27,7 @@ async def test_labels_of_four_sites_correct_the_teacher_with_and_without_masks(s
     await federation.until("parts", UserJoined, user="bern", problem="undecided")
     screen = " ".join((await shell.run("site", "studies", "parts", "--out", "bern")).split())
     assert "stays here: the photos, their file names" in screen
-    assert "whenever the coordinator starts a round, up to 100 times" in screen
+    assert "in each round that it takes part in, up to 2,000 times" in screen
     assert "the mean of a group of at least 10 similar photos" in screen
     assert not (shell.folder / "bern/parts").exists()
     await shell.run("site", "approve", "parts", "--out", "bern")

@@ -5,9 +5,7 @@ abandons the site's task, or publishes in the site's name that there are no scor
 have reached the quorum, and the site's token is revoked, the site has reported a problem, or it has been away for the
 run's ``deadline_s``.
 
-If sites label their own photos, an excused site keeps its earlier sums in the model, unless it has left. Under masks,
-it cannot: the new total would lack its sums, and the difference of the two totals would show them. So a masked round
-waits for each site of the newest model that has not left.
+If sites label their own photos, ``owner_attendance.py`` decides whom to excuse.
 """
 
 from __future__ import annotations
@@ -37,13 +35,24 @@ moment, so such a site gets as much time as one that is away."""
 
 
 @dataclass
-class _Awaited:
-    """The sites that owe an update or an evaluation, and how many of those the quorum still needs."""
+class Awaited:
+    """The sites that owe an update or an evaluation, and how many of those the quorum still needs.
+
+    Attributes:
+        is_urgent: whether somebody is known to wait for the result.
+    """
 
     needed: int
     sites: set[str] = field(default_factory=set)
+    is_urgent: bool = False
+    _moments: dict[str, float] = field(default_factory=dict)
+
+    def seconds_since(self, moment: str, now: float) -> float:
+        """Return the time since the first call that named this moment."""
+        return now - self._moments.setdefault(moment, now)
 
     def arrived(self, site: str) -> None:
+        """Count a site's answer, if it was awaited."""
         if site in self.sites:
             self.sites.remove(site)
             self.needed -= 1
@@ -62,10 +71,8 @@ class Attendance:
         self.problems: dict[str, Problem | None] = {}
         self._waiting_since: dict[str, float] = {}
         self._planned: RoundPlanned | None = None
-        self._updates = _Awaited(0)
-        self._in_masked_total: tuple[str, ...] = ()
-        """The sites whose sums are in the newest model, if masks hide them."""
-        self._scores: dict[tuple[int, str], _Awaited] = {}
+        self._updates = Awaited(0)
+        self._scores: dict[tuple[int, str], Awaited] = {}
         """The open evaluations by round and digest of the model, oldest first."""
         self._await_scores(0, started.base_model.sha256)
 
@@ -73,7 +80,7 @@ class Attendance:
         if not self._config.learning.has_scores:
             return
         sites = self._config.sites
-        self._scores[number, model] = _Awaited(quorum_of(self._config.quorum.fraction, len(sites)), set(sites))
+        self._scores[number, model] = Awaited(quorum_of(self._config.quorum.fraction, len(sites)), set(sites))
 
     def fold(self, data: Payload) -> None:
         """Apply the run's next event. Events call a site a ``user``."""
@@ -86,7 +93,7 @@ class Attendance:
             case RoundPlanned():
                 # The round's tasks follow, and name the sites that owe an update.
                 self._planned = data
-                self._updates = _Awaited(data.quorum)
+                self._updates = Awaited(data.quorum)
             case TaskAssigned() if data.user in self._config.sites:
                 self._updates.sites.add(data.user)
             case UpdateSubmitted() if self._planned and data.round == self._planned.round:
@@ -100,8 +107,6 @@ class Attendance:
             case ModelPublished():
                 # Every site owes scores of each new model, even if it had no task in that round.
                 self._await_scores(data.round, data.model.sha256)
-                if data.head and self._config.protection:
-                    self._in_masked_total = data.head.sites
             case UserEvaluated() if awaited := self._scores.get((data.round, data.model)):
                 # The site has sent its scores, or was excused from them.
                 awaited.arrived(data.user)
@@ -121,15 +126,11 @@ class Attendance:
                 self._waiting_since.setdefault(site, now)
 
         for (number, model), awaited in self._scores.items():
-            for site, problem in self._excused(awaited, self._config.quorum.deadline_s, why_absent, now):
+            for site, problem in sorted(self._excused_from_scores(number, awaited, why_absent, now).items()):
                 yield UserEvaluated(run=self._run, round=number, user=site, model=model, problem=problem)
         planned = self._planned
         if planned is not None:
-            for site, problem in self._excused(self._updates, planned.deadline_s, why_absent, now):
-                # A revoked site can have reported another problem before.
-                has_left = problem in LEAVING or why_absent(site, planned.deadline_s) == "revoked"
-                if site in self._in_masked_total and not has_left:
-                    continue
+            for site, problem in sorted(self._excused_from_round(planned, why_absent, now).items()):
                 # The code "refused" abandons the task. ``attempt`` normally identifies a client's try at the task, and
                 # here marks the event as an excuse.
                 yield UpdateRejected(
@@ -140,11 +141,25 @@ class Attendance:
                     code="refused",
                     reason=PROBLEMS[problem],
                     client=site,
-                    drops_sums=has_left and self._config.teaches_sites,
+                    drops_sums=self._config.teaches_sites and self._has_left(site, problem, why_absent),
                 )
 
+    def _excused_from_scores(
+        self, number: int, awaited: Awaited, why_absent: WhyAbsent, now: float
+    ) -> dict[str, Problem]:
+        """Return the sites without which the model of round ``number`` is evaluated, each with the reason."""
+        return dict(self._excused(awaited, self._config.quorum.deadline_s, why_absent, now))
+
+    def _excused_from_round(self, planned: RoundPlanned, why_absent: WhyAbsent, now: float) -> dict[str, Problem]:
+        """Return the sites without which the newest round goes on, each with the reason."""
+        return dict(self._excused(self._updates, planned.deadline_s, why_absent, now))
+
+    def _has_left(self, site: str, problem: Problem, why_absent: WhyAbsent) -> bool:
+        # A revoked site can have reported another problem before.
+        return problem in LEAVING or why_absent(site, self._config.quorum.deadline_s) == "revoked"
+
     def _excused(
-        self, awaited: _Awaited, deadline_s: float, why_absent: WhyAbsent, now: float
+        self, awaited: Awaited, deadline_s: float, why_absent: WhyAbsent, now: float
     ) -> Iterator[tuple[str, Problem]]:
         """Yield the awaited sites without which the run can go on, each with the reason."""
         if awaited.needed > 0:

@@ -28,6 +28,7 @@ from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.open_run import Ended, OpenRunState, RoundUpdates
+from fedbus.agents.core.client_protocol.owner_attendance import attendance_of
 from fedbus.agents.core.client_protocol.recent_objects import RecentObjects
 from fedbus.agents.core.client_protocol.rights import RunScope
 from fedbus.agents.core.client_protocol.run_lines import StartFacts, line_as_json
@@ -137,7 +138,7 @@ class Runs:
         self._keep_facts(started, dataset)
         self.models[started.run] = ModelInUse(started)
         if config.sites:
-            self.attendance[started.run] = Attendance(started)
+            self.attendance[started.run] = attendance_of(started)
 
     def recall(self, stored: Stored, dataset: RunDataset | None = None) -> None:
         """Process one of the ``RECALLED_EVENTS`` up to the sequence ``after``."""

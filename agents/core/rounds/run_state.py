@@ -283,6 +283,8 @@ class RunState:
             if not self._is_labelled:
                 return None
         picked = self.picked(number, progress.started.fraction)
+        if progress.started.sites:
+            picked = tuple(user for user in picked if user in progress.started.sites)
         if planned is None:
             return self._open_round(number, progress.started, picked)
         epochs = straggler_epochs(self.started.config, picked, round_since_origin(self.started, number))

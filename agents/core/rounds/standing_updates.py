@@ -6,14 +6,18 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from fedbus.agents.core.rounds.state import RoundState
-from fedbus.agents.core.schemas.events import UpdateRejected
+from fedbus.agents.core.schemas.events import RoundFailed, UpdateRejected
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
+
+NO_NEW_SUMS = "no site has sent sums; the model stays as it is"
 
 
 @dataclass
 class StandingRound(RoundState):
     """Closes once every site has an update or is excused, however few updates count.
+
+    A round that would change nothing is dropped instead.
 
     The events tell which update of each site is the latest, and its round has already stored it. So keeping it takes
     no further space, and erasing a run's updates erases it too.
@@ -53,7 +57,16 @@ class StandingRound(RoundState):
         """Return the event to publish at ``now``, or None."""
         if not self.open or self.planned is None:
             return super().decide(now)
-        # The quorum needs no check here: the gateway excludes absent sites only once it is met. If updates are
-        # rejected after that, the remaining ones give a model, unless the helpers find too few of them.
-        is_settled = len(self.counted) + len(self.excluded) >= self.planned.users
-        return self._close("all") if is_settled else None
+        if len(self.counted) + len(self.excluded) < self.planned.users:
+            return None
+        if self._changes_nothing:
+            return RoundFailed(run=self.run, round=self.round, reason=NO_NEW_SUMS, code="too_few")
+        # The quorum needs no check here: the gateway excludes absent sites only once it is met, or if it is 1. If
+        # updates are rejected after that, the remaining ones give a model, unless the helpers find too few of them.
+        return self._close("all")
+
+    @property
+    def _changes_nothing(self) -> bool:
+        """Whether all tasks were given up, and no earlier update leaves the model."""
+        is_unanswered = not self.counted and self.excluded <= self.rejections.abandoned.keys()
+        return is_unanswered and self.departed.isdisjoint(self.earlier)

@@ -76,6 +76,7 @@ Problem = Literal[
     "other_run",
     "failed",
     "away",
+    "busy",
     "revoked",
     "kept",
     "too_few",
@@ -116,6 +117,7 @@ PROBLEMS: dict[Problem, str] = {
     "other_run": "it takes part only in another run",
     "failed": "it has an error, which only its own log shows",
     "away": "it is not connected",
+    "busy": "it was still at work, and takes part in a later round",
     "revoked": "its invitation is revoked or has expired",
     "kept": "it keeps its scores to itself",
     "too_few": "it has too few held-out examples to share scores, or its own code reports too few",
@@ -327,6 +329,12 @@ class SiteState(Frozen):
         counts = {"open": self.joined, "to decide": self.undecided, "refused": self.declined}
         parts = [f"{count} {what}" for what, count in counts.items() if count]
         return ", ".join(parts) or "none"
+
+
+class RoundWish(Frozen):
+    """The body of ``POST /site/rounds``."""
+
+    run: Name = Field(description="name of the run whose next round the site requests")
 
 
 class SiteRuns(Frozen):

@@ -1,7 +1,8 @@
 """The paths below ``/site``, through which a site takes part in runs.
 
 A site lists its runs there. It sends a summary of its data, its consent to each run, and its scores of each model as
-sums over its examples. Its tasks and updates go through the WebSocket. In events, a site is a ``user``.
+sums over its examples. If it labels its own photos, it can request a round. Its tasks and updates go through the
+WebSocket. In events, a site is a ``user``.
 
 The gateway takes the site's name from its token. The checks read events from the broker and not from memory, because
 the site may have learnt of them through a gateway that has read further.
@@ -12,11 +13,14 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections import Counter
+from datetime import UTC, datetime
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
+from fedbus.agents.core.client_protocol.owner_attendance import OwnerAttendance
+from fedbus.agents.core.client_protocol.site_requests import NoRoundError
 from fedbus.agents.core.learning.score_sums import fits_classes
 from fedbus.agents.core.schemas.events import (
     MAX_JOINS,
@@ -28,7 +32,7 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS
-from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES, SiteRuns, SiteStatus
+from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES, RoundWish, SiteRuns, SiteStatus
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.routes.party_responses import error_response
 from fedbus.agents.gateway.routes.run_polling import when_changed
@@ -36,9 +40,10 @@ from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.runtime.pooling import scored_classes
 from fedbus.agents.runtime.request_body import Handler, InvalidRequestError, read_body, read_bytes
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import JSON_TYPE, newest_data, reference_to
 from fedbus.bus.schemas.buckets import SITE_RESULTS, UPDATES
+from fedbus.bus.schemas.invitations import invited_sites
 from fedbus.bus.schemas.subjects import event_subject
 from fedbus.bus.schemas.values import Ref
 
@@ -132,8 +137,35 @@ class SitePaths:
             raise InvalidRequestError(f"a site changes its answer to a run at most {MAX_JOINS} times")
         return await self._publish(joined.model_copy(update={"attempt": attempt}))
 
+    async def round(self, request: Request) -> Response:
+        """Request the next round for a site that has new sums. See ``site_requests`` for the rules."""
+        site = request.scope[GRANT].site
+        run = (await read_body(request, RoundWish)).run
+        try:
+            # The site's join, or the end of the last round, may have come through another gateway.
+            await self._driver.catch_up()
+            invited = invited_sites(await self._bus.tokens.all(), datetime.now(UTC))
+        except TimeoutError:
+            return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
+        await self._open_run_of(site, run)
+        attendance = self._driver.runs.attendance.get(run)
+        if not isinstance(attendance, OwnerAttendance):
+            raise InvalidRequestError("a site can request a round only if the sites label their own photos")
+        if attendance.problems.get(site, "undecided") is not None:
+            raise InvalidRequestError("a site can request a round only after it has approved and joined the run")
+        try:
+            started = attendance.request(site, invited)
+            published = await self._bus.publish(started)
+        except NoRoundError as refusal:
+            return PlainTextResponse(f"{refusal} [round_refused]\n", 409 if refusal.obstacle == "open" else 429)
+        except ConflictingEventError:
+            published = None
+        if published is None or not published.created:
+            return PlainTextResponse("a round has just begun; try again when it has ended [round_refused]\n", 409)
+        return JSONResponse({"round": started.round}, 202)
+
     async def evaluation(self, request: Request) -> Response:
-        """Store the sums of a published model, and publish ``user.evaluated``. A site must not skip a round."""
+        """Store the sums of a published model, and publish ``user.evaluated``."""
         message = await read_body(request, SiteEvaluation, MAX_SITE_BYTES)
         event = message.event
         sums = message.sums
@@ -163,6 +195,9 @@ class SitePaths:
             return started.base_model
         published = await newest_data(self._bus, ModelPublished, run=event.run, round=event.round)
         if published is not None:
+            if started.config.rounds_on_request:
+                # An owner can miss hundreds of rounds, and a dropped round has no model.
+                return published.model
             previous = await newest_data(
                 self._bus, UserEvaluated, run=event.run, round=event.round - 1, user=event.user
             )
@@ -175,11 +210,14 @@ class SitePaths:
         site = request.scope[GRANT].site
         if message.user != site:
             raise InvalidRequestError(f"this token belongs to the site {site}")
-        started = await newest_data(self._bus, RunStarted, run=message.run)
+        return await self._open_run_of(site, message.run)
+
+    async def _open_run_of(self, site: str, run: str) -> RunStarted:
+        started = await newest_data(self._bus, RunStarted, run=run)
         if started is None or site not in started.config.sites:
-            raise InvalidRequestError(f"there is no run {message.run} with the site {site}")
-        if await newest_data(self._bus, RunFinished, run=message.run):
-            raise HTTPException(410, f"the run {message.run} is over")
+            raise InvalidRequestError(f"there is no run {run} with the site {site}")
+        if await newest_data(self._bus, RunFinished, run=run):
+            raise HTTPException(410, f"the run {run} is over")
         return started
 
     async def _publish(self, message: UserJoined | UserEvaluated) -> Response:

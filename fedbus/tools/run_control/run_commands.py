@@ -22,7 +22,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import ConflictingEventError, FedbusError
-from fedbus.bus.interface import EventBus, newest_data
+from fedbus.bus.interface import EventBus, find_data, newest_data
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.tools.run_control.accountability import local_user
@@ -123,12 +123,15 @@ def _names_people(config: RunConfig, simulated: Simulated | None) -> bool:
 async def round_to_request(bus: EventBus, run: str) -> int:
     """Return the round that a request without a number means: the first, or the next if rounds come on request.
 
-    While that round is open, it stays the same. So a repeated request does not start another round.
+    While that round is open, it stays the same. So a repeated request does not start another round. But a round
+    that only asks the site that requested it does not serve the operator, whose round then follows it.
     """
     if not (await find_run(bus, run)).config.rounds_on_request:
         return 1
     ends = [await newest_data(bus, ModelPublished, run=run), await newest_data(bus, RoundFailed, run=run)]
-    return 1 + max((end.round for end in ends if end), default=0)
+    number = 1 + max((end.round for end in ends if end), default=0)
+    requested = await find_data(bus, RoundStarted, run=run, round=number)
+    return number + 1 if requested and requested.sites else number
 
 
 async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
@@ -151,7 +154,17 @@ async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
             f"the rounds of {request.run} have all their places, and follow each other automatically",
             hint=f"to go back to an earlier model: fedbus round start {request.run} --from ROUND",
         )
-    return (await bus.publish(request)).created
+    try:
+        return (await bus.publish(request)).created
+    except ConflictingEventError:
+        earlier = await find_data(bus, RoundStarted, run=request.run, round=request.round)
+        if earlier is None or earlier.by is None:
+            raise
+    # A site was quicker. If its round asks all sites, it is the one that the operator wants.
+    following = request.round + 1
+    if earlier.sites and await round_to_request(bus, request.run) == following:
+        return await begin_round(bus, request.model_copy(update={"round": following}))
+    return False
 
 
 async def cancel_run(bus: EventBus, run: str, reason: str = "", *, by: str = "") -> RunFinished:

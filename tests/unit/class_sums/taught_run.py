@@ -3,7 +3,7 @@
 import numpy as np
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from fedbus.agents.core.client_protocol.absence import Attendance
+from fedbus.agents.core.client_protocol.owner_attendance import OwnerAttendance
 from fedbus.agents.core.labels.caption_teacher import CaptionTeacher
 from fedbus.agents.core.learning.class_sums import ClassSums
 from fedbus.agents.core.learning.task import TaskResult
@@ -61,13 +61,14 @@ def head_of(*updates):
 
 
 class TaughtRun(ProtectedRun):
-    """``absent`` has the problem of each site that is revoked, or has been away for long."""
+    """``absent`` has the problem of each site that is revoked, or long away. Only ``wait`` lets time pass."""
 
     def __init__(self, **settings):
         self.memory = MemoryObjects()
         Driver.__init__(self, self.memory)
         self.stream = Stream()
         self.absent = {}
+        self.clock = 0.0
         self.started = self._start(taught_config(**settings))
         names = HELPERS if self.started.config.protection else ()
         self.keys = {name: X25519PrivateKey.generate() for name in names}
@@ -95,7 +96,7 @@ class TaughtRun(ProtectedRun):
         """Replace all agents by ones that have only read the events."""
         self.dispatcher = RunState(self.started)
         self.aggregator = RunAggregation(self.started)
-        self.attendance = Attendance(self.started)
+        self.attendance = OwnerAttendance(self.started)
         for stored in self.stream.events:
             self.dispatcher.fold(stored)
             self.aggregator.fold(stored)
@@ -110,20 +111,33 @@ class TaughtRun(ProtectedRun):
         """Let all agents act until they wait. The gateway is the quickest."""
         while True:
             before = len(self.stream.events)
-            for excuse in [*self.attendance.excuses(lambda site, _: self.absent.get(site))]:
+            for excuse in [*self.attendance.excuses(lambda site, _: self.absent.get(site), self.clock)]:
                 self.add(excuse)
             super().settle()
             answers = [self._answer(name) for name in self.helpers]
             if len(self.stream.events) == before and not any(answers):
                 return
 
+    def wait(self, seconds):
+        self.clock += seconds
+        self.settle()
+
+    def asks(self, site):
+        """Request a round as the gateway does for a site, and return its number."""
+        invited = {name: self.absent.get(name) != "revoked" for name in SITES}
+        started = self.attendance.request(site, invited)
+        self.add(started)
+        self.settle()
+        return started.round
+
     def says(self, site, problem):
         self.add(UserJoined(run=RUN, user=site, attempt=len(self.stream.events), problem=problem))
         self.settle()
 
-    def send(self, number, **updates):
+    def send(self, number, engine="test", **updates):
         """Submit the updates of some sites in a round, and return its model if it has one then."""
-        self.submit([self._submitted(task, updates[task.user]) for task in self.tasks(number) if task.user in updates])
+        tasks = [task for task in self.tasks(number) if task.user in updates]
+        self.submit([self._submitted(task, updates[task.user], engine) for task in tasks])
         return next((model for model in self.events(ModelPublished) if model.round == number), None)
 
     def round(self, number, **updates):
@@ -132,7 +146,7 @@ class TaughtRun(ProtectedRun):
         self.settle()
         return self.send(number, **updates)
 
-    def _submitted(self, task, sums):
+    def _submitted(self, task, sums, engine):
         spec = self.spec_of(task)
         metrics = UpdateMetrics(
             predictions=(), examples=PHOTOS, mismatched_images=0, trained_images=0, own_examples=True
@@ -149,7 +163,7 @@ class TaughtRun(ProtectedRun):
             metrics=upload.metrics,
             seals=upload.seals,
             client=task.user,
-            engine="test",
+            engine=engine,
         )
 
     def bytes_of(self, published):

@@ -137,9 +137,7 @@ def test_without_any_usable_sums_the_model_is_still_the_teacher():
     run = TaughtRun()
     for site in SITES[1:]:
         run.says(site, "few_photos")
-    run.round(1)
-    run.add(UpdateRejected(run=RUN, round=1, user="bern", attempt="a", code="refused", reason="", client="bern"))
-    model = run.send(1)
+    model = run.round(1, bern=IMPOSSIBLE)
     assert (run.bytes_of(model), model.head.sites) == (head_of(), ())
     assert run.round(2, bern=BERN).head.sites == ("bern",)
     check_replay(run)
@@ -188,7 +186,7 @@ def test_a_masked_round_without_a_usable_total_is_dropped():
 def test_settings_have_defaults_and_limits():
     usual = taught_config()
     check_settings(usual)
-    assert (usual.rounds, usual.quorum.fraction) == (100, 0.25)
+    assert (usual.rounds, usual.quorum.fraction) == (2_000, 0.25)
     assert taught_config(quorum={"fraction": 1}).quorum.fraction == 1
     for settings in ({"stop_after": 2}, {"fraction": 0.5}, {"labelling": {"provider": "openai"}}):
         with pytest.raises(SettingsConflictError):

@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.fits import MAX_SUMS
 from fedbus.agents.core.schemas.photo_labels import Weights
 from fedbus.agents.core.schemas.protection import RoundProtection, Seals
 from fedbus.agents.core.schemas.results import UpdateMetrics, UploadTimings, blank_metrics
+from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.buckets import UPDATES
 from fedbus.bus.schemas.payload import BULK, GATEWAY, OPERATOR, Document, Token
@@ -43,7 +44,7 @@ class RoundStarted(RoundPayload):
     """
 
     TYPE = "round.started"
-    PUBLISHERS = (OPERATOR, DISPATCHER)
+    PUBLISHERS = (OPERATOR, DISPATCHER, GATEWAY)
     base_model: Ref | None = Field(
         default=None, description="model to train from; by default the newest model of the run"
     )
@@ -59,6 +60,12 @@ class RoundStarted(RoundPayload):
         False,
         "assign each task as soon as its user is labelled; only in synchronous runs without secure aggregation "
         "that train with up to 1,000 simulated users and need all updates",
+    )
+    by: Name | None = optional(
+        None, "only if sites label their own photos: the site for which the gateway has requested the round"
+    )
+    sites: Annotated[tuple[Name, ...], Field(max_length=MAX_SITES)] = optional(
+        (), "only with by: the sites that get a task, which are that one and any that have left; empty: all sites"
     )
 
 

@@ -65,6 +65,7 @@ export const PROBLEMS = {
   other_run: 'it takes part only in another run',
   failed: 'it has an error, which only its own log shows',
   away: 'it is not connected',
+  busy: 'it was still at work, and takes part in a later round',
   revoked: 'its invitation is revoked or has expired',
   kept: 'it keeps its scores to itself',
   too_few: 'it has too few held-out examples to share scores, or its own code reports too few',
@@ -382,6 +383,8 @@ export const RoundStarted = record({
   quorum: optional(real),
   deadline_s: optional(real),
   without: optional(Removal),
+  by: optional(text()),
+  sites: withDefault(list(text()), []),
 });
 export type RoundStarted = Checked<typeof RoundStarted>;
 

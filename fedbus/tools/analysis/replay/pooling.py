@@ -94,10 +94,12 @@ class PoolingReplay:
         return data.model_copy(update={"score": score, "examples": examples, "model": self._models.get(data.round, "")})
 
     async def _pooled(self, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
-        """Pool a round's sums as the evaluator does. That needs every site's sums of the base model too."""
+        """Pool a round's sums as the evaluator does. Without a teacher, that needs those of the base model too."""
         of_base = list(self._user_evaluations[0].values())
         evaluations = list(self._user_evaluations[recorded.round].values())
-        if min(len(of_base), len(evaluations)) < len(self._started.config.sites):
+        config = self._started.config
+        needed = (evaluations,) if config.teaches_sites else (evaluations, of_base)
+        if min(map(len, needed)) < len(config.sites):
             return "nothing: the answer of a user is missing"
         sums = {data.sums.sha256: await self._objects.get(data.sums) for data in (*of_base, *evaluations) if data.sums}
         objects = MemoryObjects(sums)

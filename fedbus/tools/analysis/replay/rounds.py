@@ -96,6 +96,9 @@ class AggregatorReplay:
             case RoundFailed(code=None | "too_few") if aggregation.state.planned is None:
                 # If a round could not be planned, the dispatcher has published round.failed.
                 return data
+            case RoundFailed(code="too_few") if aggregation.state.open and self.run.started.config.rounds_on_request:
+                # All sites were excused.
+                expected = _with_reason(aggregation.decide(self._driver.time), data, lambda failed: failed.code)
             case RoundFailed() if data.code is not None:
                 # The code blames a lost object, the removal of masks, or the strategy.
                 what = f"the failure of round {data.round}"

@@ -13,7 +13,7 @@ def taught_lines(setup: SiteSetup, config: RunConfig, on_groups: Iterable[str]) 
     """Yield the lines for the operator's approval. ``on_groups`` say what groups of photos hide and reveal."""
     yield "stays here: the photos, their file names, each photo's vector from the encoder, and each of your labels"
     yield "sends on joining: whether it has enough photos, or the kind of a problem. If too few, after each change too"
-    times = "once" if config.rounds == 1 else f"whenever the coordinator starts a round, up to {config.rounds:,} times"
+    times = "once" if config.rounds == 1 else f"in each round that it takes part in, up to {config.rounds:,} times"
     yield (
         f"sends {times}: for each class, the number of photos and the sum of their vectors; over all vectors, the "
         "total length and the sums of products (the Gram matrix). New labels and photos need no further approval"

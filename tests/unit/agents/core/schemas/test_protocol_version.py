@@ -9,7 +9,7 @@ from fedbus.agents.core.client_protocol.messages import ClientMessage, ServerMes
 from fedbus.agents.core.schemas import events
 from fedbus.agents.core.schemas.protection import HelpedRuns
 from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
-from fedbus.agents.core.schemas.real_users import SiteRuns, SiteStatus
+from fedbus.agents.core.schemas.real_users import RoundWish, SiteRuns, SiteStatus
 from fedbus.agents.core.schemas.research import InvitedSites, OwnRuns, Study
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -19,10 +19,11 @@ from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.studies.model import StudyProgress
 from fedbus.statistics.studies.results import StudyResult
 
-DECIDED = (5, "e5a5ccbd7916")
+DECIDED = (5, "8705af199f67")
 """The version, and the digest of its messages."""
 MESSAGES = (
     *(ClientMessage, ServerMessage, WholeUpdate, events.SiteEvaluation, SiteRuns, SiteStatus, HelpedRuns),
+    RoundWish,
     *(InvitedSites, OwnRuns, Study, TaskSpec, RunDataset, AnyManifest, TableModel, StudyProgress, StudyResult),
     *(kind for kind in payloads() if kind.__module__.startswith(events.__name__)),
 )
