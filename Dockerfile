@@ -4,11 +4,17 @@
 ARG PYTHON_BASE=python:3.14-slim-bookworm
 ARG NODE_BASE=node:26-bookworm-slim
 
+# The page contains wheels for Python in a tab, and Node's image has no pip.
+FROM ${PYTHON_BASE} AS tab-wheels
+COPY browser_client/python/download.py browser_client/python/requirements.txt /tab/
+RUN python /tab/download.py /tab/wheels
+
 FROM ${NODE_BASE} AS page
 WORKDIR /page
 COPY browser_client/package.json browser_client/package-lock.json browser_client/.npmrc ./
 RUN npm ci --no-audit --no-fund
 COPY browser_client/ ./
+COPY --from=tab-wheels /tab/wheels python/build/wheels/
 COPY LICENSE /LICENSE
 RUN npm run build
 

@@ -8,7 +8,7 @@ PAGE := browser_client
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 # Some machines forbid Python to keep compiled modules, and tests start hundreds of processes.
 export PYTHONDONTWRITEBYTECODE :=
-PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/licenses/*.txt $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
+PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/licenses/*.txt $(PAGE)/plugins $(PAGE)/python/*.* $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
 # An installer uses one core at most, and often waits for the network. So the steps of a set-up run at the same time.
 AT_ONCE = --silent $(if $(findstring jobserver,$(MAKEFLAGS)),,-j3)
@@ -238,6 +238,7 @@ $(PAGE_TOOLS): $(PAGE)/node_modules/.installed | $(BUILT_PAGE)
 	@cd $(PAGE) && $(STEP) "Installing the page's test tools" npm install --include=dev --no-save --prefer-offline
 	@touch $@
 
-$(BUILT_PAGE): $(PAGE)/node_modules/.installed $(PAGE_SOURCES)
+# The environment's pip downloads the wheels for Python in a tab.
+$(BUILT_PAGE): $(PAGE)/node_modules/.installed $(PAGE_SOURCES) | $(VENV)/bin/python
 	@cd $(PAGE) && $(STEP) "Building the page" npm run build
 	@touch $@

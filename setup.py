@@ -32,6 +32,7 @@ def is_dashboard_built() -> bool:
     built = DASHBOARD / "index.html"
     folders = ("src", "kernels", "plugins", "package")
     sources = [path for name in folders for path in (CLIENT / name).rglob("*") if path.is_file()]
+    sources += (CLIENT / "python").glob("*.*")
     return built.is_file() and all(path.stat().st_mtime <= built.stat().st_mtime for path in sources)
 
 
@@ -45,7 +46,7 @@ def has_node() -> bool:
 
 
 def build_dashboard() -> None:
-    """Build the dashboard if it is missing or out of date. npm downloads the packages that it needs.
+    """Build the dashboard if it is missing or out of date. npm and pip download the packages that it needs.
 
     Raises:
         SystemExit: there is no Node, or the build fails.
@@ -61,8 +62,9 @@ def build_dashboard() -> None:
         path = f"{folder / 'bin'}{os.pathsep}{os.environ.get('PATH', '')}"
     else:
         raise SystemExit(f"building the dashboard needs Node: pip install {NODE}, or build with build isolation")
+    environment = {**os.environ, "PATH": path, "PYTHON_WITH_PIP": sys.executable}
     for command in (["ci", "--no-audit", "--no-fund"], ["run", "build"]):
-        done = subprocess.run([*npm, *command], cwd=CLIENT, env={**os.environ, "PATH": path}, check=False)
+        done = subprocess.run([*npm, *command], cwd=CLIENT, env=environment, check=False)
         if done.returncode:
             raise SystemExit(f"building the dashboard failed: npm {' '.join(command)} in {CLIENT}/ (see above)")
 
@@ -105,7 +107,7 @@ class CompleteBuild(build_py):
         super().run()
         # Each binary has a compressed copy, which browsers get. The gateway unpacks that for other clients.
         page = Path(self.build_lib) / "fedbus" / "agents" / "gateway" / "page"
-        shutil.copytree(DASHBOARD, page, ignore=shutil.ignore_patterns("*.wasm"))
+        shutil.copytree(DASHBOARD, page, ignore=shutil.ignore_patterns("*.wasm", "*.zip"))
         copy_manual(Path(self.build_lib) / "fedbus" / "manual")
 
 
@@ -118,6 +120,13 @@ class CompleteSource(sdist):
         super().run()
 
 
+def build_requirements() -> list[str]:
+    """Return the packages that building the dashboard needs. An isolated build has no pip of its own."""
+    if is_dashboard_built():
+        return []
+    return ["pip"] if has_node() else ["pip", NODE]
+
+
 VERSION = build_version(ROOT)
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 
@@ -126,6 +135,6 @@ setup(
     long_description=index_readme(README, read_project(ROOT).repository, git_reference(VERSION)),
     long_description_content_type="text/markdown",
     cmdclass={"build_py": CompleteBuild, "sdist": CompleteSource},
-    # pip reads this before it builds, and installs Node into the build's own environment only if it is needed.
-    setup_requires=[] if is_dashboard_built() or has_node() else [NODE],
+    # pip reads this before it builds, and installs them into the build's own environment.
+    setup_requires=build_requirements(),
 )

@@ -11,6 +11,7 @@ import { copyOrtPlugin } from './plugins/copy-ort.ts';
 import { collectLibrariesPlugin, type Libraries, writeNoticesPlugin } from './plugins/licences.ts';
 import { oneFilePlugin } from './plugins/one-file.ts';
 import { patchOrtPlugin } from './plugins/patch-ort.ts';
+import { pythonFilesPlugin } from './plugins/python-files.ts';
 
 /**
  * The HTML files of each build mode: dashboard, lesson, review and site, the viewer for reports, the kept model of a
@@ -45,7 +46,7 @@ function outputPlugins(mode: string): Plugin[] {
 
 export default defineConfig(({ mode }) => ({
   base: './',
-  plugins: [...commonPlugins(), ...outputPlugins(mode)],
+  plugins: [...commonPlugins(), pythonFilesPlugin(), ...outputPlugins(mode)],
   worker: { format: 'es', plugins: commonPlugins },
   // Select the builds of onnxruntime-web that load their binaries from the page's folder. The kept model has none.
   resolve: mode === 'kept' ? {} : { conditions: ['onnxruntime-web-use-extern-wasm', ...defaultClientConditions] },

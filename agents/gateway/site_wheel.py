@@ -100,7 +100,7 @@ def pack_site_wheel() -> SiteWheel:
     """Pack the modules that sites use, with metadata that requires only their packages."""
     whole = distribution("fedbus")
     package = Path(str(package_files("fedbus")))
-    files = {f"fedbus/{name}": (package / name).read_bytes() for name in sorted(_site_files(package))}
+    files = {f"fedbus/{name}": (package / name).read_bytes() for name in sorted(site_files(package))}
     for name, page in manual_pages().items():
         files[f"fedbus/manual/{name}"] = page.read_bytes()
     for name in _page_files():
@@ -123,7 +123,7 @@ def pack_site_wheel() -> SiteWheel:
     return SiteWheel(version, _zipped(files))
 
 
-def _site_files(package: Path) -> Iterator[str]:
+def site_files(package: Path) -> Iterator[str]:
     """Yield the paths of the files that sites get, relative to the package."""
     for folder, subfolders, names in os.walk(package, followlinks=True):
         if "__init__.py" not in names:

@@ -26,6 +26,7 @@ from fedbus.agents.gateway.routes.second_process import for_first_process
 from fedbus.agents.gateway.routes.site_presence import SitePresence
 from fedbus.agents.gateway.routes.site_wheel_paths import SiteWheelPaths
 from fedbus.agents.gateway.routes.sites import SitePaths
+from fedbus.agents.gateway.routes.tab_modules_path import TabModulesPath
 from fedbus.agents.gateway.routes.websocket import ClientSocket
 from fedbus.agents.gateway.transport.access import aborted_with_token, public
 from fedbus.agents.gateway.transport.cross_origin import CrossOrigin
@@ -145,7 +146,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         # The token of a WebSocket comes with its first message.
         public(WebSocketRoute("/ws", ClientSocket(driver, origins).__call__)),
         public(Route("/ws", not_upgraded)),
-        *map(public, [*package.routes(), _manual_route(), *wheel.routes()]),
+        *map(public, [*package.routes(), _manual_route(), *wheel.routes(), TabModulesPath().route()]),
         public(dashboard_route(settings.static_dir)),
     ]
     names = own_names(settings.host, settings.hosts)

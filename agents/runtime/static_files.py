@@ -15,7 +15,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
 
 HASHED_FOLDER = "assets"
-"""The folder of files whose names contain a hash of their content, so that browsers can keep them."""
+"""The folder of files whose paths contain a hash of their content, so that browsers can keep them."""
 _SIZE_BYTES = 4
 """A gzip file ends with its unpacked size in so many bytes, the lowest first (RFC 1952)."""
 NOT_BUILT_PAGE = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
@@ -46,7 +46,7 @@ class DashboardFiles(StaticFiles):
     def lookup_path(self, path: str) -> tuple[str, os.stat_result | None]:
         """Find a file. A binary also counts as found if only its compressed copy exists."""
         full_path, stat_result = super().lookup_path(path)
-        if stat_result is not None or not path.endswith(".wasm"):
+        if stat_result is not None or not path.endswith((".wasm", ".zip")):
             return full_path, stat_result
         zipped, stat_result = super().lookup_path(f"{path}.gz")
         return zipped.removesuffix(".gz"), stat_result
@@ -72,10 +72,9 @@ class DashboardFiles(StaticFiles):
         response.headers.add_vary_header("Accept-Encoding")
         return self._cached(response, path)
 
-    @staticmethod
-    def _cached(response: Response, path: Path) -> Response:
-        """Let browsers keep the response for a year if the file's name changes with its content."""
-        if path.parent.name == HASHED_FOLDER:
+    def _cached(self, response: Response, path: Path) -> Response:
+        """Let browsers keep the response for a year if the file's path changes with its content."""
+        if path.is_relative_to(Path(self.directory or "").resolve() / HASHED_FOLDER):
             response.headers["Cache-Control"] = "public, max-age=31536000, immutable"
         return response
 

@@ -10,6 +10,7 @@ import { type GatewayLink, Model } from '../src/dashboard/model';
 import { TaskPanel } from '../src/dashboard/parts/task_panel';
 import type { ClientView } from '../src/gateway/client';
 import { deviceFeatures } from '../src/objects/feature_cache';
+import type { Python, PythonOptions } from '../src/site/python/python';
 import { pageDemands } from '../src/tab/demands';
 import type { Participation } from '../src/tab/participation';
 import { type Target, toImages } from '../src/training/image_files';
@@ -19,6 +20,8 @@ declare global {
   interface Window {
     /** Return the worker's result as JSON, or throw its error. */
     harness: (command: HarnessCommand) => Promise<string>;
+    /** Start Python as the page of a site does. */
+    startPython: (options: PythonOptions) => Promise<Python>;
     /** Render the task panel of the dashboard for this state of a client. */
     show: (view: ClientView) => void;
     /** Download an image file and return its pixels in the format that a model takes. */
@@ -44,6 +47,8 @@ window.harness = (command) =>
     worker.onerror = (event) => reject(new Error(event.message));
     worker.postMessage(command);
   });
+
+window.startPython = async (options) => (await import('../src/site/python/start')).startPython(options);
 
 window.show = (view) => {
   render(

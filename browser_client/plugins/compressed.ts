@@ -1,4 +1,4 @@
-/** Writes a gzip copy of each large text or WebAssembly file. The gateway sends it to browsers that accept gzip. */
+/** Writes a gzip copy of each large text or binary. The gateway sends it to browsers that accept gzip. */
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
@@ -13,7 +13,7 @@ export function compressedPlugin(): Plugin {
     writeBundle({ dir }) {
       for (const name of readdirSync(dir!, { recursive: true, encoding: 'utf8' })) {
         const path = join(dir!, name);
-        if (!/\.(m?js|css|wasm|html)$/.test(name) || statSync(path).size < MIN_BYTES) continue;
+        if (!/\.(m?js|css|wasm|zip|html)$/.test(name) || statSync(path).size < MIN_BYTES) continue;
         writeFileSync(`${path}.gz`, gzipSync(readFileSync(path)));
       }
     },

@@ -5,8 +5,10 @@
  * binaries and compiled kernels, and a single HTML file has to carry its notices within it.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
+import { strFromU8, unzipSync } from 'fflate';
 import type { Plugin } from 'vite';
+import { wheels } from './python-files.ts';
 
 /** The folders of npm packages. */
 export type Libraries = Set<string>;
@@ -23,6 +25,7 @@ const ROOT = join(import.meta.dirname, '..');
 const STORED = join(ROOT, 'licenses');
 const NOTICES = 'THIRD_PARTY_LICENSES.md';
 const ORT = 'onnxruntime-web';
+const PYODIDE = 'pyodide';
 const PACKAGE_FOLDER = /^.*\/node_modules\/(@[^/]+\/)?[^/]+/;
 const LICENCE_FILE = /^(licen[cs]e|notice|copying|third-party-license)/i;
 /** The tools that add code of their own, each with a part of the ids of such modules. */
@@ -62,6 +65,7 @@ export function collectLibrariesPlugin(libraries: Libraries): Plugin {
 
 function licenceOf({ name, folder }: Library): string {
   if (name === ORT) return read(STORED, 'onnxruntime.txt');
+  if (name === PYODIDE) return read(STORED, 'pyodide.txt');
   const files = readdirSync(folder).filter((file) => LICENCE_FILE.test(file));
   if (files.length === 0) throw new Error(`${name} has no licence file. Store its notice in ${STORED}, like ${ORT}.`);
   const texts = files.sort().map((file) => read(folder, file));
@@ -84,6 +88,17 @@ function withinOrt(versions: readonly string[]): string[] {
   return sections;
 }
 
+/** Return the sections on the wheels of Python in a tab. */
+function ofWheels(): string[] {
+  return wheels().map((wheel) => {
+    const [name, version] = basename(wheel).split('-');
+    const files = unzipSync(readFileSync(wheel), { filter: (file) => file.name.includes('.dist-info/licenses/') });
+    const texts = Object.values(files).map((file) => strFromU8(file).replaceAll('\r\n', '\n'));
+    if (!texts.some(Boolean)) throw new Error(`${wheel} has no licence file.`);
+    return section(`${name} ${version} (wheel)`, texts.filter(Boolean).join('\n'));
+  });
+}
+
 /** Return the notices of these libraries as Markdown. Throws if a notice is missing. */
 export function notices(folders: Iterable<string>): string {
   const byTitle = new Map<string, Library>();
@@ -96,6 +111,7 @@ export function notices(folders: Iterable<string>): string {
   for (const title of [...byTitle.keys()].sort()) {
     const library = byTitle.get(title)!;
     sections.push(section(title, licenceOf(library)));
+    if (library.name === PYODIDE) sections.push(section('Within Pyodide', read(STORED, 'python.txt')), ...ofWheels());
     if (library.name === ORT) ortVersions.push(library.version);
   }
   return [...sections, ...withinOrt(ortVersions)].join('\n');

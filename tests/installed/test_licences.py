@@ -39,6 +39,8 @@ def licence_texts(library: str) -> list[str]:
     if library in ORT_PACKAGES:
         version = json.loads((folder / "package.json").read_text())["version"]
         files = [CLIENT / "licenses" / f"{name}.txt" for name in ("onnxruntime", f"onnxruntime-{version}", "musl")]
+    if library == "pyodide":
+        files = [CLIENT / "licenses" / f"{name}.txt" for name in ("pyodide", "python", "musl")]
     assert files
     return [file.read_text().strip() for file in files]
 
