@@ -5,7 +5,7 @@ import { counted, percent } from '../dashboard/format';
 import { layoutOf, linesAway, type Row, rowOf } from './layout';
 import type { Session } from './session';
 import { Thumbnail } from './thumbnail';
-import { labelOf, NO_LABEL } from './views';
+import { identityOf, labelOf, NO_LABEL } from './views';
 import { baseName, originOf, stateOf, titleOf } from './wording';
 
 /** Pixels above and below the screen that have tiles, so that their photos load before they are seen. */
@@ -68,7 +68,7 @@ export function Grid({ session, element, onEnlarge }: GridProps): JSX.Element {
     Array.from({ length: row.count }, (_, column) => {
       const place = { top: row.top, left: column * layout.pitch, width: layout.tileWidth, height: row.height };
       const own = row.first + column;
-      return <Tile key={session.shown[own]!.file} session={session} position={own} {...{ place, onEnlarge }} />;
+      return <Tile key={identityOf(session.shown[own]!)} session={session} position={own} {...{ place, onEnlarge }} />;
     });
   return (
     <div

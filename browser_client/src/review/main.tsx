@@ -12,8 +12,6 @@ import { handedOver, Unsaved } from './unsaved';
 import type { View } from './views';
 import { baseName } from './wording';
 
-/** Milliseconds between attempts to reach a server that has failed. */
-const RETRY_MS = 3_000;
 const OTHER_LIST =
   'This list lacks the photos of your unsaved labels. To save them, copy this address from "&unsaved" to its end, ' +
   'and append that to the address of their list.';
@@ -80,9 +78,6 @@ async function start(): Promise<void> {
   session.open(keptView(review) ?? session.view);
   void session.save();
   addEventListener('focus', () => void session.refresh());
-  setInterval(() => {
-    if (session.failure !== null && !session.isRunDeleted) void session.retry();
-  }, RETRY_MS);
 }
 
 function showInstead(failure: string | null): void {

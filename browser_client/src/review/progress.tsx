@@ -1,6 +1,7 @@
 /** Says what the labels have done so far, and what to do next. Its height is fixed, so that no photo moves. */
 import type { JSX } from 'preact';
 import { counted, quantity, shortList } from '../dashboard/format';
+import type { Review } from '../schemas/generated/review';
 import type { Session } from './session';
 import { type Counts, hasOrder, sizeOf } from './views';
 import { titleOf } from './wording';
@@ -8,18 +9,20 @@ import { titleOf } from './wording';
 /** Fewer labels may change few guesses by chance. */
 const GOOD_START = 20;
 
-export function Progress({ session }: { session: Session }): JSX.Element {
+export function Progress({ session, isInTab }: { session: Session; isInTab: boolean }): JSX.Element {
   const { counts, review, view } = session;
   return (
     <div class="summary">
       <h2>
         <bdi>{titleOf(view)}</bdi> <small>{quantity(sizeOf(view, counts, review), 'photos')}</small>
       </h2>
-      <small class="source">
-        <code>{review.file}</code> from <bdi>{review.run}</bdi>
-      </small>
+      {!isInTab && (
+        <small class="source">
+          <code>{review.file}</code> from <bdi>{review.run}</bdi>
+        </small>
+      )}
       <p class="lead" id="next-step">
-        {nextStep(session)}
+        {nextStep(session, isInTab)}
       </p>
       <div class="progress">
         {view.kind === 'tests' ? (
@@ -38,12 +41,17 @@ export function Progress({ session }: { session: Session }): JSX.Element {
 
 const givenIn = (counts: Counts): number => counts.corrected + counts.confirmed;
 
-function nextStep({ advice, review, corrections, counts, view }: Session): string {
+/** Say how labels reach a model: as the end of a sentence, and as one of its own. */
+function afterwards({ is_at_site }: Review, isInTab: boolean): [string, string] {
+  if (isInTab) return [', then go on', 'Then go on'];
+  if (is_at_site) return ['. The next round uses your labels', 'The next round uses your labels'];
+  return [', then run your command again', 'To train with them, run your command again'];
+}
+
+function nextStep({ advice, review, corrections, counts, view }: Session, isInTab: boolean): string {
   if (view.kind === 'tests')
     return 'These random photos measure accuracy and are never trained on, so label them in this order.';
-  const [then, toTrain] = review.is_at_site
-    ? ['. The next round uses your labels', 'The next round uses your labels']
-    : [', then run your command again', 'To train with them, run your command again'];
+  const [then, toTrain] = afterwards(review, isInTab);
   if (!hasOrder(review.photos, corrections)) return `Confirm or correct labels${then}.`;
   if (advice.changed === null) return `The most useful photos come first. Label some${then}.`;
   const goal = Math.min(GOOD_START, review.photos.length);

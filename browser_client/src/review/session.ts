@@ -1,5 +1,5 @@
 /** The state of the page: the corrections, the open view with its chosen photo, the steps to undo, and saving. */
-import { quantity } from '../dashboard/format';
+import { asSentence, quantity } from '../dashboard/format';
 import { GatewayError } from '../gateway/responses';
 import {
   type Advice,
@@ -16,6 +16,7 @@ import {
   countsOf,
   firstView,
   guessOf,
+  isSame,
   labelOf,
   type Labels,
   namedClasses,
@@ -27,7 +28,10 @@ import {
 
 export interface Server {
   load(): Promise<Review>;
-  save(corrections: NewCorrections): Promise<Saved>;
+  /** A server that has `advise` only returns the numbers. */
+  save(corrections: NewCorrections): Promise<Saved | Pick<Saved, 'numbers'>>;
+  /** Return the advice for all saved corrections. The next ones are saved meanwhile. */
+  advise?(lookingAt: string | null): Promise<Advice>;
 }
 
 interface Change {
@@ -62,7 +66,7 @@ export class Session implements Labels {
   position = 0;
   /** What the last step did. */
   said = '';
-  /** The server's message about the CSV file. */
+  /** The server's message about the CSV file, or why it gave no advice. */
   problem: string;
   /** Why the last attempt to save failed, or null if it succeeded. */
   failure: string | null = null;
@@ -79,6 +83,8 @@ export class Session implements Labels {
   /** False while the chosen photo waits for its guess, because its correction is gone. */
   #mayHold = true;
   #isSaving = false;
+  #isAdvising = false;
+  #isAdviceDue = false;
   /** Counts changes and saves, so that a list that was requested before one of them is not shown. */
   #revision = 0;
 
@@ -191,15 +197,16 @@ export class Session implements Labels {
     try {
       while (this.unsaved.size > 0) {
         const batch = this.unsaved.all.slice(0, MAX_CORRECTIONS);
-        const lookingAt = this.view.kind === 'unchecked' ? this.chosen : null;
-        const saved = await this.server.save({ corrections: batch, looking_at: lookingAt?.id ?? null });
+        const saved = await this.server.save({ corrections: batch, looking_at: this.#lookingAt });
         batch.forEach((correction, place) => this.#acknowledge(correction, saved.numbers[place] ?? null));
-        this.problem = saved.problem;
         this.failure = null;
         this.#revision += 1;
-        const isSameListing = saved.advice.listing === this.advice.listing;
-        if (isSameListing) this.#follow(saved.advice);
-        isOutdated ||= !isSameListing || saved.numbers.includes(null);
+        if (saved.numbers.includes(null)) isOutdated = true;
+        if ('advice' in saved) {
+          this.problem = saved.problem;
+          if (saved.advice.listing === this.advice.listing) this.#follow(saved.advice);
+          else isOutdated = true;
+        } else void this.#askForAdvice();
         this.onChange();
       }
     } catch (error) {
@@ -241,8 +248,35 @@ export class Session implements Labels {
     this.onChange();
   }
 
-  /** Show the photos of a later run. */
+  /** Ask for one advice at a time. Labels that are saved meanwhile share the next one. */
+  async #askForAdvice(): Promise<void> {
+    this.#isAdviceDue = true;
+    if (this.#isAdvising) return;
+    this.#isAdvising = true;
+    while (this.#isAdviceDue) {
+      this.#isAdviceDue = false;
+      try {
+        const advice = await this.server.advise!(this.#lookingAt);
+        this.problem = '';
+        // Such advice can take seconds. By then, the person has read the chosen photo's guess.
+        this.#mayHold = true;
+        if (advice.listing === this.advice.listing) this.#follow(advice);
+        else await this.refresh();
+      } catch (error) {
+        this.problem = `Your labels are saved, but the guesses are out of date. ${asSentence((error as Error).message)}`;
+      }
+      this.onChange();
+    }
+    this.#isAdvising = false;
+  }
+
+  get #lookingAt(): string | null {
+    return this.view.kind === 'unchecked' ? (this.chosen?.id ?? null) : null;
+  }
+
+  /** Show the photos of a later run, or a site's new photos. */
   #replace(review: Review): void {
+    const { chosen, view, review: before } = this;
     // Undo must not change a photo that the person can no longer see.
     const listed = new Set(everyPhotoOf(review).map(({ id }) => id));
     this.#steps = this.#steps.filter(({ changes }) => changes.every(({ photo }) => listed.has(photo.id)));
@@ -251,10 +285,25 @@ export class Session implements Labels {
     this.choices = new Choices(review.classes);
     // New photos at a site must not take the person from test photos to others, which show a guess.
     const staysInTests = this.view.kind === 'tests' && review.tests.length > 0;
-    if (!staysInTests) this.view = firstView(review.photos, this.corrections);
-    this.#held = null;
+    const first = firstView(review.photos, this.corrections);
+    // A site's photos arrive while the person labels. The next key must still label the photo that they see.
+    const hasSameClasses = JSON.stringify(review.classes) === JSON.stringify(before.classes);
+    const hasSameFirstView = first.kind === firstView(before.photos, this.corrections).kind;
+    const goesOn = review.is_at_site && hasSameClasses && (hasSameFirstView || staysInTests);
+    const kept = goesOn ? everyPhotoOf(review).find((photo) => isSame(photo, chosen)) : undefined;
+    this.view = kept || staysInTests ? view : first;
+    this.#held = kept ?? null;
     this.#readGuesses();
     this.#arrange();
+    if (kept) this.#keepChosen(kept);
+  }
+
+  #keepChosen(photo: ListedPhoto): void {
+    if (this.view.kind === 'unchecked') {
+      this.shown = [photo, ...this.shown.filter((other) => other !== photo)];
+      this.sections = [{ title: null, photos: this.shown }];
+    }
+    this.position = Math.max(0, this.shown.indexOf(photo));
   }
 
   /** Show new guesses, and order the unchecked photos that are still ahead. */
@@ -311,7 +360,7 @@ export class Session implements Labels {
   }
 
   #sayKept(file: string): void {
-    this.said = `${file}: not undone, because it has a later label from another tab or from the CSV file`;
+    this.said = `${file}: not undone, because it has a later label from elsewhere`;
   }
 
   #ordered(): ListedPhoto[] {
@@ -328,7 +377,7 @@ export class Session implements Labels {
   }
 
   #goTo(photo: ListedPhoto): void {
-    const positionOf = (): number => this.shown.findIndex(({ file }) => file === photo.file);
+    const positionOf = (): number => this.shown.findIndex((shown) => isSame(shown, photo));
     if (positionOf() < 0) this.open({ kind: photo.is_test ? 'tests' : 'all' });
     this.choose(positionOf());
   }

@@ -27,6 +27,12 @@ const MOST_EMPTY_CLASSES = 50;
 
 export const NO_LABEL = 'No label';
 
+/** Copies of a photo share their id, and a phone can give different photos the same file name. */
+export const identityOf = ({ id, file }: ListedPhoto): string => `${id} ${file}`;
+
+export const isSame = (photo: ListedPhoto, other: ListedPhoto | null): boolean =>
+  photo.id === other?.id && photo.file === other.file;
+
 /** Return the photo's class without its correction. */
 export const guessOf = (photo: ListedPhoto, { carried }: Labels): string | null =>
   carried.has(photo.id) ? carried.get(photo.id)! : photo.label;

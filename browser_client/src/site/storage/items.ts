@@ -1,4 +1,5 @@
 /** Names what belongs to a site in the browser, and keeps its items in `localStorage` apart from all others. */
+import { Unsaved } from '../../review/unsaved';
 
 const PREFIX = 'fedbus.site';
 
@@ -50,3 +51,7 @@ export class SiteItems implements Pick<Storage, 'getItem' | 'setItem' | 'removeI
     }
   }
 }
+
+/** Return the labels of these photos that the record does not have yet. */
+export const unsavedLabels = (site: string, photos: Iterable<string>): Unsaved =>
+  new Unsaved(new SiteItems(site), 'labels', photos);

@@ -3,7 +3,7 @@ import { deleteObjectCache } from '../../objects/cache';
 import { resultOf } from '../../objects/database';
 import { Connection } from './connection';
 import { StorageError, storageErrorOf } from './errors';
-import { SiteItems, storageNameOf } from './items';
+import { SiteItems, storageNameOf, unsavedLabels } from './items';
 import { forgetNewToken } from './login';
 import { SiteRecord } from './record';
 
@@ -34,7 +34,20 @@ export async function openSite(site: string, { takeOver = false } = {}): Promise
   const items = new SiteItems(site);
   const wasCleared = connection.isNew && items.getItem(HAS_RECORD) !== null;
   items.trySetItem(HAS_RECORD, '1');
-  return { record: new SiteRecord(connection), wasCleared };
+  const record = new SiteRecord(connection);
+  // If this fails, the labels stay among the items, and the labelling tries again.
+  await storeUnsaved(site, record).catch(() => undefined);
+  return { record, wasCleared };
+}
+
+/** Store the labels that an earlier tab could not, so that they count even if the owner labels nothing more. */
+async function storeUnsaved(site: string, record: SiteRecord): Promise<void> {
+  const photos = (await record.files()).map(({ photo }) => photo);
+  const unsaved = unsavedLabels(site, photos);
+  const corrections = unsaved.all;
+  if (corrections.length === 0) return;
+  await record.correct(corrections);
+  for (const correction of corrections) unsaved.forget(correction);
 }
 
 /**
