@@ -292,8 +292,12 @@ def address_of(scope: Scope) -> str:
 
 
 def process_of(scope: Scope) -> str:
-    """Return the ID of the process that has sent a request, or an empty text."""
-    return Headers(scope=scope).get(PROCESS_HEADER, "")[:MAX_PROCESS_ID]
+    """Return the ID of the process that has sent a request, or an empty text.
+
+    A site in a browser names it in the query, because it cannot add a header to a WebSocket.
+    """
+    in_query = QueryParams(scope.get("query_string", b"")).get("process", "")
+    return Headers(scope=scope).get(PROCESS_HEADER, in_query)[:MAX_PROCESS_ID]
 
 
 def host_of(scope: Scope) -> str:

@@ -69,7 +69,7 @@ export async function readResponse<T>(request: () => Promise<Response>, check: C
 }
 
 /** Parse an error response. Its text ends with the error code in brackets. */
-function errorOf(status: number, body: string): GatewayError {
+export function errorOf(status: number, body: string): GatewayError {
   // The gateway never sends these statuses. They come from a proxy, with a page of HTML.
   if (status === 502 || status === 504) return new GatewayError('unreachable', 'The proxy cannot reach the gateway.');
   const match = /^(.*?)\s*\[([a-z_]+)\]\s*$/s.exec(body);

@@ -101,6 +101,15 @@ export function encodeWhole(update: WholeUpdate, data: Uint8Array): Uint8Array<A
   return encodeChunk(WHOLE_UPDATE, text.length, text, data);
 }
 
+/** Return the message of a whole update and the size of its bytes, or null if the frame is a chunk. */
+export function decodeWhole(frame: Uint8Array): { readonly update: WholeUpdate; readonly size: number } | null {
+  const header = new DataView(frame.buffer, frame.byteOffset, CHUNK_HEADER_BYTES);
+  if (header.getUint32(0, true) !== WHOLE_UPDATE) return null;
+  const end = CHUNK_HEADER_BYTES + Number(header.getBigUint64(4, true));
+  const update = JSON.parse(new TextDecoder().decode(frame.subarray(CHUNK_HEADER_BYTES, end))) as WholeUpdate;
+  return { update, size: frame.length - end };
+}
+
 /** Encode one chunk of an upload: upload number (u32) and offset (u64), both little-endian, then the bytes. */
 export function encodeChunk(upload: number, offset: number, ...parts: Uint8Array[]): Uint8Array<ArrayBuffer> {
   const header = new DataView(new ArrayBuffer(CHUNK_HEADER_BYTES));

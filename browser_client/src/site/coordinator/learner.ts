@@ -1,4 +1,6 @@
 /** What the protocol needs from the rest of the tab: the checks, the sums and the scores. */
+import type { Scored, Study as StudyTerms } from '../../schemas/generated/tab';
+import type { Core, RoundModel } from '../core';
 import type { Study } from './state';
 
 /** The owner's photos and labels at one moment. */
@@ -12,33 +14,24 @@ export interface Photos {
 }
 
 export interface Sums {
-  /** The bytes of little-endian 64-bit integers, as Python wrote them. They never pass through a `number`. */
-  readonly bytes: Uint8Array<ArrayBuffer>;
+  readonly sums: BigInt64Array<ArrayBuffer>;
   readonly examples: number;
   /** That of the `Photos` from which they were computed. */
   readonly stamp: string;
 }
 
-/** A task, and the document of its settings. Both are the gateway's JSON, with all fields. */
-export interface TaskTexts {
-  readonly task: string;
-  readonly spec: string;
-}
+/** What an approval is given for, and how much it covers. */
+export type Scope = Pick<StudyTerms, 'digest' | 'most_tasks' | 'most_models'>;
 
-export interface ModelToScore {
-  readonly round: number;
-  readonly sha256: string;
-  readonly bytes: Uint8Array<ArrayBuffer>;
-}
-
-/** Only `open` is called before the approval. An error's message is shown to the owner, and never leaves. */
+/**
+ * `Core` with the stored photos, labels and groups. Its `SiteProblem` passes through. Only `open` is called before the
+ * approval. An error's message is shown to the owner, and never leaves.
+ */
 export interface Learner {
-  /** Read a study, to which all later calls refer. Return why a tab cannot take part in it, or null. */
-  open(study: Study): Promise<string | null>;
-  /** Return how a task departs from the approved start of the run, or null if it does not. */
-  checkTask(task: TaskTexts): Promise<string | null>;
-  /** Return the sums with the latest labels, or null if the photos fill no group. Store new groups first. */
-  sums(): Promise<Sums | null>;
-  /** Return the JSON of Python's `SiteEvaluation` for a model. Store new groups first. */
-  scores(model: ModelToScore): Promise<string>;
+  /** Read a study, to which all later calls refer. Rejects with `SiteProblem` if a tab cannot take part in it. */
+  open(study: Study): Promise<Scope>;
+  readonly admit: Core['admit'];
+  /** Return the sums with the latest labels, after storing any new groups. */
+  sums(): Promise<Sums>;
+  scores(model: RoundModel): Promise<Pick<Scored, 'digest' | 'message'>>;
 }

@@ -1,5 +1,6 @@
 /** What the page draws of the coordinator. Each `message` is a text for the owner, and says what to do next. */
 import type { RunStarted } from '../../schemas/generated/events';
+import type { RunDocuments } from '../core';
 
 /** What a run asks of the site. */
 export interface Study {
@@ -9,10 +10,8 @@ export interface Study {
   readonly id: string;
   readonly started: RunStarted;
   readonly classes: readonly string[];
-  /** The gateway's JSON with all fields, for Python. `parseManifest` reads the last. */
-  readonly texts: { readonly started: string; readonly dataset: string; readonly manifest: string };
-  /** The safetensors file with the embeddings of the classes' captions. */
-  readonly teacher: Uint8Array<ArrayBuffer>;
+  /** For `Core.open`. `parseManifest` reads the manifest. */
+  readonly documents: RunDocuments;
 }
 
 export interface SharedModel {
@@ -64,8 +63,8 @@ export interface CoordinatorState {
   readonly refusal: Refusal | null;
   /** The newest run that a tab can do. It stays after its end, until there is another. */
   readonly study: Study | null;
-  /** Why there is no study: the site has no run yet, or a tab cannot do its newest. Null while that is unknown. */
-  readonly noStudy: { readonly kind: 'none' | 'unfit'; readonly message: string } | null;
+  /** Why there is no study: no run yet, only runs that a tab cannot do, or an error. Null while that is unknown. */
+  readonly noStudy: { readonly kind: 'none' | 'unfit' | 'failed'; readonly message: string } | null;
   readonly end: RunEnd | null;
   /** Whether the coordinator has gone back to a backup, and lacks the latest rounds. The run goes on from there. */
   readonly isRewound: boolean;

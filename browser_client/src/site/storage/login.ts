@@ -5,9 +5,8 @@
  * bookmark and the Back button all return to their own site.
  */
 import { gatewayBase } from '../../gateway/address';
-import { GatewayApi } from '../../gateway/api';
-import { record, text } from '../../schemas/checks';
 import { splitToken } from '../../tab/settings';
+import { findSite } from '../coordinator/site_runs';
 import { storageErrorOf } from './errors';
 import { SiteItems, sitesWith } from './items';
 
@@ -15,7 +14,6 @@ import { SiteItems, sitesWith } from './items';
 const NEW_TOKEN_KEY = 'fedbus.site.token';
 const TOKEN = 'token';
 const OPENED_AT = 'opened';
-const NamedSite = record({ site: text() });
 
 export interface Login {
   readonly site: string;
@@ -34,13 +32,13 @@ export class NoLinkError extends Error {
 }
 
 /**
- * Remove the token from the address at once, and return the login. Only a new token needs the gateway. Throws
- * NoLinkError, StorageError or GatewayError, and can then be called again.
+ * Remove the token from the address at once, and return the login. Only a new token needs the gateway, and waits
+ * through outages for it. Throws NoLinkError, StorageError or Refusal.
  */
-export async function login(): Promise<Login> {
+export async function login(onOffline?: () => void): Promise<Login> {
   const gateway = gatewayBase(null, new URL(location.href));
   const { token, site: known } = fromBrowser();
-  const site = known ?? (await new GatewayApi(gateway, token).get('site/runs', NamedSite)).site;
+  const site = known ?? (await findSite({ gateway, token }, onOffline));
   const items = new SiteItems(site);
   // If the storage is full, the session storage keeps the token.
   if (items.trySetItem(TOKEN, token)) {
