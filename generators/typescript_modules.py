@@ -407,7 +407,7 @@ ONLY = {
     "OptimizerFacts": "stateless learning_rate learning_rate_initializer weight_decay clip_norm",
     "ProtectionSpec": "helpers min_users",
     "Ref": "size sha256",
-    "Resizing": "shortest_edge whole rounded",
+    "Resizing": "resample shortest_edge whole rounded",
     "RunConfig": "rounds labelling training kind asynchronous held_back attack protection strategy "
     "best_by stop_after stop_at sites visitors images_per_user fit",
     "RunDataset": "held_out scaling table truth",

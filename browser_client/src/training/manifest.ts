@@ -4,6 +4,9 @@ import { ORT_TRAINING } from '../schemas/generated/constants';
 import { type ImageSpec, Manifest, type Resizing } from '../schemas/generated/manifest';
 import type { Ref } from '../schemas/generated/protocol';
 
+/** The number of Pillow's filter. */
+const BILINEAR = 2;
+
 /** Parse a manifest. Throws CheckError if it is malformed or not of version 1. */
 export const parseManifest = (body: string | Uint8Array): Manifest => parseJson(body, Manifest, 'manifest');
 
@@ -29,7 +32,7 @@ export function resizingOf({ base }: Manifest): Resizing {
   const processor = base?.processor as { readonly size?: { readonly shortest_edge?: unknown } | null } | null;
   const edge = processor?.size?.shortest_edge;
   const isLength = typeof edge === 'number' && edge > 0;
-  return { shortest_edge: isLength ? edge : null, whole: null, rounded: null };
+  return { resample: BILINEAR, shortest_edge: isLength ? edge : null, whole: null, rounded: null };
 }
 
 /**

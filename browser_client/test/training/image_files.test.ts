@@ -8,7 +8,7 @@ describe('an image', () => {
       height: 64,
       width: 128,
       channels: 1,
-      resizing: { shortest_edge: shortestEdge, whole, rounded },
+      resizing: { resample: 2, shortest_edge: shortestEdge, whole, rounded },
     });
 
   test('is resized to the size of the model', () => expect(sides(null, null)).toEqual([64, 128]));
@@ -24,12 +24,12 @@ describe('an image', () => {
     [257, 'crop', 16],
     [221, null, -2],
   ] as const)('of %i pixels, with rounding %s, is cropped from pixel %i as in Python', (side, rounded, margin) => {
-    expect(cropMargin(side, 224, { shortest_edge: side, whole: null, rounded })).toBe(margin);
+    expect(cropMargin(side, 224, { resample: 2, shortest_edge: side, whole: null, rounded })).toBe(margin);
   });
 });
 
 describe('the pixels of an image', () => {
-  const resizing = { shortest_edge: null, whole: null, rounded: null };
+  const resizing = { resample: 2, shortest_edge: null, whole: null, rounded: null };
   const drawImage = vi.fn();
 
   class Pixels {

@@ -76,11 +76,16 @@ describe('a manifest', () => {
     const resizing = (base: object) => resizingOf(parsed({ base }));
     const steps = { resample: 3, shortest_edge: null, whole: [40, 72], rounded: 'crop' };
     const processor = { size: { shortest_edge: 256 } };
-    expect(resizing({ resizing: steps, processor })).toEqual({ shortest_edge: null, whole: [40, 72], rounded: 'crop' });
+    expect(resizing({ resizing: steps, processor })).toEqual(steps);
     expect(resizing({ resizing: { ...steps, shortest_edge: 248, whole: null }, processor }).shortest_edge).toBe(248);
-    expect(resizing({ processor })).toEqual({ shortest_edge: 256, whole: null, rounded: null });
-    expect(resizing({ processor: { size: 224 } })).toEqual({ shortest_edge: null, whole: null, rounded: null });
-    expect(resizing({})).toEqual({ shortest_edge: null, whole: null, rounded: null });
+    expect(resizing({ processor })).toEqual({ resample: 2, shortest_edge: 256, whole: null, rounded: null });
+    expect(resizing({ processor: { size: 224 } })).toEqual({
+      resample: 2,
+      shortest_edge: null,
+      whole: null,
+      rounded: null,
+    });
+    expect(resizing({})).toEqual({ resample: 2, shortest_edge: null, whole: null, rounded: null });
   });
 
   test('that lacks a listed file is rejected', () => {

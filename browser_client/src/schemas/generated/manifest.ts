@@ -6,6 +6,7 @@ import { Ref } from './protocol';
 
 /** How to give an image the model's size: resize it, then crop the centre. */
 export const Resizing = record({
+  resample: withDefault(integer(0), 2),
   shortest_edge: optional(integer(1)),
   whole: optional(pair(integer(1))),
   rounded: optional(literal('crop', 'edge')),
