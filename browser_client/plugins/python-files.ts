@@ -1,5 +1,5 @@
 /** Makes the files of Python in a tab, and adds them to a build that imports `virtual:python-files`: python/README.md. */
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
@@ -12,6 +12,7 @@ const WHEELS = join(BUILT, 'wheels');
 export const PYODIDE = join(ROOT, 'node_modules', 'pyodide');
 const COPIED = ['pyodide.mjs', 'pyodide.asm.mjs', 'pyodide.asm.wasm'];
 const PACKED = ['python_stdlib.zip', 'packages.zip'];
+const KERNELS = ['kernels/matrices.ts', 'kernels/eigenvectors.ts'];
 const LOCK = 'pyodide-lock.json';
 /** About the share of the files that is left by compression. */
 const COMPRESSED_SHARE = 0.31;
@@ -62,8 +63,17 @@ async function pack(folder: string): Promise<void> {
   fs.writeFileSync(join(folder, LOCK), JSON.stringify({ info, packages: {} }));
 }
 
+function compileKernels(folder: string): void {
+  const compiler = join(ROOT, 'node_modules', 'assemblyscript', 'bin', 'asc.js');
+  const options = ['-O3', '--runtime', 'stub', '--enable', 'simd', '--noAssert', '--importMemory', '--noExportMemory'];
+  const command = [compiler, KERNELS[0]!, ...options, '--outFile', join(folder, 'matrices.wasm')];
+  execFileSync(process.execPath, command, { cwd: ROOT, stdio: 'inherit' });
+}
+
 function folderName(): string {
-  const own = ['python/requirements.txt', 'python/pack.py', 'plugins/python-files.ts'].map((name) => join(ROOT, name));
+  const own = ['python/requirements.txt', 'python/pack.py', 'plugins/python-files.ts', ...KERNELS].map((name) =>
+    join(ROOT, name),
+  );
   const inputs = [join(PYODIDE, 'package.json'), ...own];
   return `python-${sha256(Buffer.concat(inputs.map((path) => fs.readFileSync(path)))).slice(0, 8)}`;
 }
@@ -75,6 +85,7 @@ export async function pythonFolder(): Promise<string> {
   fs.mkdirSync(WHEELS, { recursive: true });
   const unfinished = fs.mkdtempSync(join(BUILT, 'unfinished-'));
   try {
+    compileKernels(unfinished);
     await pack(unfinished);
     // Another process may have been faster.
     if (!fs.existsSync(folder)) fs.renameSync(unfinished, folder);

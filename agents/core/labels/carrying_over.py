@@ -11,6 +11,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.labels.matrices import matrices, product
 from fedbus.agents.core.labels.similarity import Floats, Indices
 
 Mask = NDArray[np.bool_]
@@ -46,7 +47,7 @@ class Process(NamedTuple):
     def scores(self, kernel: Floats, teacher: Floats) -> Floats:
         """Return the scores of photos that have these probabilities from the labeller."""
         scores = _believed(teacher, self.trust)
-        scores += (kernel + self.common) @ self.corrections
+        scores += product(kernel + self.common, self.corrections)
         return scores
 
     def resembles(self, kernel: Floats, is_marked: Mask) -> Mask:
@@ -56,7 +57,7 @@ class Process(NamedTuple):
     def novelty(self, kernel: Floats) -> Floats:
         """Return the share of each photo's variance that the labels leave open."""
         covariances = kernel + self.common
-        explained = np.einsum("pl,pl->p", covariances @ self.inverse, covariances)
+        explained = np.einsum("pl,pl->p", product(covariances, self.inverse), covariances)
         novelty: Floats = np.clip(1 - explained / (1 + self.common), 0, 1)
         return novelty
 
@@ -71,13 +72,13 @@ def fitted(kernel: Floats, teacher: Floats, labels: Indices, evidence: Floats) -
     """
     targets = one_hot(labels, teacher.shape[1])
     covariances = kernel + _NOISE * np.eye(len(labels))
-    trust = _trust(np.linalg.inv(covariances + _COMMON).astype(np.float32), teacher, targets, evidence)
+    trust = _trust(matrices().inverse(covariances + _COMMON).astype(np.float32), teacher, targets, evidence)
     common = _COMMON * (1 - trust)
-    inverse = np.linalg.inv(covariances + common).astype(np.float32)
+    inverse = matrices().inverse(covariances + common).astype(np.float32)
     errors = targets - _believed(teacher, trust)
-    corrections = inverse @ errors
+    corrections = product(inverse, errors)
     # The scale of the errors is the likeliest one. All classes count as one output, because they share each label.
-    fit = np.linalg.slogdet(inverse).logabsdet - len(labels) * math.log(np.vdot(errors, corrections) + _TINY)
+    fit = matrices().log_determinant(inverse) - len(labels) * math.log(np.vdot(errors, corrections) + _TINY)
     return Process(trust, inverse, corrections, common, float(fit) / 2)
 
 
@@ -118,7 +119,7 @@ def _trust(inverse: Floats, teacher: Floats, targets: Floats, evidence: Floats) 
     """Return the trust with which each label is predicted best from all others."""
     chance = 1 / teacher.shape[1]
     # These are the residuals of leaving one photo out (Rasmussen and Williams 2006, section 5.4.2).
-    of_person, of_teacher = (inverse @ (rows - chance) / np.diag(inverse)[:, None] for rows in (targets, teacher))
+    of_person, of_teacher = (product(inverse, rows - chance) / np.diag(inverse)[:, None] for rows in (targets, teacher))
     # One further label is assumed to confirm the labeller, so that a first mistake does not condemn it.
     agreement = evidence @ (of_person * of_teacher).sum(axis=1) + 1
     return float(np.clip(agreement / (evidence @ np.square(of_teacher).sum(axis=1) + 1), 0, 1))

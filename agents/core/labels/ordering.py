@@ -53,10 +53,12 @@ def needs_of(doubts: Floats, novelty: Floats, teacher: Floats, unconfirmed: Sequ
 
 def covering(similarity: Similarity, needs: Floats, seen: Indices) -> list[int]:
     """Return up to ``CHOSEN`` photos. Each covers most of the landmarks' ``needs`` that the earlier ones have left."""
+    is_open = ~np.isin(similarity.landmarks, seen)
+    if not is_open.any():
+        return []
     closeness = similarity.among_landmarks
     covered = similarity.to_landmarks(seen).max(axis=0, initial=0)
     gains = np.maximum(closeness - covered, 0) @ needs
-    is_open = ~np.isin(similarity.landmarks, seen)
     chosen = []
     for _ in range(min(CHOSEN, int(is_open.sum()))):
         best = np.where(is_open, gains, -1).argmax()

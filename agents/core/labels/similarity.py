@@ -7,10 +7,14 @@ graph from its nearest landmarks.
 from __future__ import annotations
 
 import zlib
+from collections.abc import Callable
 from functools import cached_property
+from itertools import batched
 
 import numpy as np
 from numpy.typing import NDArray
+
+from fedbus.agents.core.labels.matrices import matrices, product
 
 Floats = NDArray[np.float32]
 Indices = NDArray[np.intp]
@@ -27,7 +31,28 @@ _SHARPNESS = 1.5
 """How quickly the direct similarity falls with the angle between two photos."""
 _BLOCK = 2_048
 """Photos that are compared with the landmarks at once."""
+_COLUMNS_AT_ONCE = 96
 _TINY = 1e-9
+
+
+class KeptColumns:
+    """Keeps the columns of a kernel's last call, because the next one usually has the same photos and one more."""
+
+    def __init__(self, kernel: Callable[[Indices], Floats]) -> None:
+        self._kernel = kernel
+        self._columns: dict[int, Floats] = {}
+
+    def __call__(self, photos: Indices) -> Floats:
+        """Return the kernel [all photos, photos] for at least one photo."""
+        # With BLAS, the bits of a site's sums would depend on the order of its labels. It is also fast enough.
+        if not matrices().has_independent_columns:
+            return self._kernel(photos)
+        wanted = photos.tolist()
+        self._columns = {photo: self._columns[photo] for photo in wanted if photo in self._columns}
+        missing = [photo for photo in wanted if photo not in self._columns]
+        for some in batched(missing, _COLUMNS_AT_ONCE, strict=False):
+            self._columns.update(zip(some, map(np.copy, self._kernel(np.array(some, np.intp)).T), strict=True))
+        return np.array([self._columns[photo] for photo in wanted]).T.copy()
 
 
 class Similarity:
@@ -38,13 +63,14 @@ class Similarity:
         self.checksums = np.array([zlib.crc32(row.tobytes()) for row in embeddings])
         self.landmarks: Indices = np.argsort(self.checksums, kind="stable")[:MOST_LANDMARKS]
         centred = embeddings - embeddings[self.landmarks].mean(axis=0)
-        self._directions = _unit_rows(centred @ _whitening(centred[self.landmarks]))
+        whitening = _whitening(centred[self.landmarks], has_others=len(centred) > len(self.landmarks))
+        self._directions = _unit_rows(product(centred, whitening))
         self._plain_directions = _unit_rows(centred)
         self._of_landmarks = self._directions[self.landmarks]
 
     def to_landmarks(self, photos: Indices) -> Floats:
         """Return the cosines [photos, landmarks], or 0 where they are negative."""
-        cosines: Floats = np.maximum(self._directions[photos] @ self._of_landmarks.T, 0)
+        cosines: Floats = np.maximum(product(self._directions[photos], self._of_landmarks.T), 0)
         return cosines
 
     @cached_property
@@ -57,8 +83,7 @@ class Similarity:
 
         Neighbours show the same thing, so they say little about such classes.
         """
-        cosines: Floats = self._plain_directions @ self._plain_directions[photos].T
-        return cosines
+        return product(self._plain_directions, self._plain_directions[photos].T)
 
     def local_kernel(self, photos: Indices) -> Floats:
         """Return the kernel [all photos, photos] for classes that neighbours share, from 0 to 1.
@@ -68,7 +93,7 @@ class Similarity:
         places, shares = self._places
         from_photos = np.einsum("pn,pnl->lp", shares[photos], self._diffusion[places[photos]])
         diffused = sum(shares[:, [rank]] * from_photos[places[:, rank]] for rank in range(places.shape[1]))
-        direct = np.exp(_SHARPNESS * (self._directions @ self._directions[photos].T - 1))
+        direct = np.exp(_SHARPNESS * (product(self._directions, self._directions[photos].T) - 1))
         kernel: Floats = (diffused + direct) / 2
         return kernel
 
@@ -81,10 +106,9 @@ class Similarity:
         np.put_along_axis(graph, nearest, strengths, axis=1)
         graph += graph.T
         roots = np.sqrt(np.maximum(graph.sum(axis=1), _TINY))
-        reach = np.linalg.inv(np.eye(size, dtype=np.float32) - _DIFFUSION * graph / np.outer(roots, roots))
+        reach = matrices().inverse(np.eye(size, dtype=np.float32) - _DIFFUSION * graph / np.outer(roots, roots))
         reach /= np.linalg.norm(reach, axis=1, keepdims=True)
-        diffusion: Floats = reach @ reach.T
-        return diffusion
+        return product(reach, reach.T)
 
     @cached_property
     def _places(self) -> tuple[Indices, Floats]:
@@ -100,10 +124,10 @@ class Similarity:
         return places, shares / np.sqrt(np.maximum(overlaps, _TINY))[:, None]
 
 
-def _whitening(sample: Floats) -> Floats:
-    """Return the matrix that shrinks the widest directions of these centred embeddings."""
+def _whitening(sample: Floats, *, has_others: bool) -> Floats:
+    """Return the matrix that shrinks the widest directions of these centred embeddings, and of any others."""
     centred = sample.astype(np.float64)
-    variances, axes = np.linalg.eigh(centred.T @ centred)
+    variances, axes = matrices().principal_axes(centred, needs_all=has_others)
     noise = _NOISE_SHARE * variances.sum() / min(sample.shape) + _TINY
     scaled_axes = axes / (np.maximum(variances, 0) + noise) ** (_WHITENING / 2)
     matrix: Floats = scaled_axes.astype(np.float32)

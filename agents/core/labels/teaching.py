@@ -14,7 +14,7 @@ import numpy as np
 
 from fedbus.agents.core.labels.carrying_over import Mask, Process, evidence_of, fitted, linear_share, one_hot
 from fedbus.agents.core.labels.ordering import covering, doubts_of, needs_of, relevance_of
-from fedbus.agents.core.labels.similarity import Floats, Indices, Similarity
+from fedbus.agents.core.labels.similarity import Floats, Indices, KeptColumns, Similarity
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.photo_labels import Answer
 
@@ -66,6 +66,10 @@ class Teaching:
             return Similarity(self.embeddings)
         return Similarity(np.sqrt(self.teacher))
 
+    @cached_property
+    def _kernels(self) -> tuple[KeptColumns, KeptColumns]:
+        return KeptColumns(self.similarity.local_kernel), KeptColumns(self.similarity.linear_kernel)
+
     @one_thread()
     def after(self, labels: Mapping[int, int], *, in_folders: Collection[int] = ()) -> Lesson:
         """Return the lesson if a person has given these classes to these photos.
@@ -85,10 +89,10 @@ class Teaching:
 
         has_class = self.has_class.copy()
         if self.carries_over and labels:
-            local, linear = self.similarity.local_kernel(carried), self.similarity.linear_kernel(carried)
+            local, linear = (kernel_of(carried) for kernel_of in self._kernels)
             of_local = fitted_with(local)
             has_class |= of_local.resembles(local, ~self.has_class[carried])
-            kernel = local + linear_share(of_local, fitted_with(linear)) * (linear - local)
+            kernel = _mixed(local, linear, linear_share(of_local, fitted_with(linear)))
             process = fitted_with(kernel)
             scores = process.scores(kernel, self.teacher)
         else:
@@ -185,6 +189,14 @@ class Lesson:
         lesson = teaching.after({})
         process = lesson.process._replace(trust=self.trust)
         return replace(lesson, process=process, has_true_labels=self.has_true_labels)
+
+
+def _mixed(local: Floats, linear: Floats, share: float) -> Floats:
+    """Return the kernel with this share of the linear one, in that one's place. Each can take 20 MB."""
+    linear -= local
+    linear *= share
+    linear += local
+    return linear
 
 
 def _shares(rows: Floats) -> Floats:

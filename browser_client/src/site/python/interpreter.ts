@@ -6,26 +6,33 @@ import type { Call, Reply } from './messages.ts';
 
 const PACKAGES = '/packages';
 const MODULES = '/fedbus.zip';
+const BRIDGE = 'fedbus.tools.sites.tab.bridge';
+
+/** Pyodide has no public way to its memory. */
+interface WithModule {
+  readonly _module: { readonly memory: WebAssembly.Memory };
+}
 
 /** What an interpreter is made of. */
 export interface Parts {
   readonly load: typeof loadPyodide;
   /** The URL or path of the folder with Python's files. */
   readonly folder: string;
-  /** The content of `packages.zip` in that folder. */
-  readonly packages: Promise<Uint8Array>;
+  /** Returns the content of a file in that folder. */
+  readonly read: (name: string) => Promise<Uint8Array<ArrayBuffer>>;
   /** The zip file that the gateway packs. */
   readonly modules: Promise<Uint8Array>;
 }
 
-/** Return Pyodide, in which the modules can be imported. */
-export async function loadInterpreter({ load, folder, packages, modules }: Parts): Promise<PyodideAPI> {
-  const [pyodide, files, zipped] = await Promise.all([
+/** Return Pyodide, which has imported the site's code. */
+export async function loadInterpreter({ load, folder, read, modules }: Parts): Promise<PyodideAPI> {
+  const [pyodide, files, kernels, zipped] = await Promise.all([
     load({
       indexURL: folder,
       env: { PYTHONPATH: `${PACKAGES}:${MODULES}`, PYTHONDONTWRITEBYTECODE: '1' },
     }),
-    packages.then((archive) => unzipSync(archive)),
+    read('packages.zip').then((archive) => unzipSync(archive)),
+    read('matrices.wasm'),
     modules,
   ]);
   for (const [name, content] of Object.entries(files)) {
@@ -36,12 +43,15 @@ export async function loadInterpreter({ load, folder, packages, modules }: Parts
   pyodide.FS.writeFile(MODULES, zipped);
   // Python has already noted that both paths were missing.
   pyodide.runPython('import sys; sys.path_importer_cache.clear()');
+  const { memory } = (pyodide as unknown as WithModule)._module;
+  const { instance } = await WebAssembly.instantiate(kernels, { env: { memory } });
+  pyodide.pyimport(BRIDGE).use_kernels(instance.exports);
   return pyodide;
 }
 
-/** Import the site's code, and return the function that answers a call. It throws only if Python has crashed. */
+/** Return the function that answers a call. It throws only if Python has crashed. */
 export function answerer(pyodide: PyodideAPI): (call: Call) => Reply {
-  const { answer } = pyodide.pyimport('fedbus.tools.sites.tab.bridge');
+  const { answer } = pyodide.pyimport(BRIDGE);
   return ({ method, json, buffers }) => {
     const reply: PyIterable = answer(method, json, buffers);
     try {

@@ -37,17 +37,17 @@ function watchLoading(): void {
   WebAssembly.instantiateStreaming = (...parts) => instantiate(...parts).catch(failing('start'));
 }
 
-async function bytesAt(url: string): Promise<Uint8Array> {
+async function bytesAt(url: string): Promise<Uint8Array<ArrayBuffer>> {
   const response = await fetch(url);
   return new Uint8Array(await response.arrayBuffer());
 }
 
 async function start({ folder, modules }: Start): Promise<(call: Call) => Reply> {
   watchLoading();
-  const archives = { packages: bytesAt(`${folder}packages.zip`), modules: bytesAt(modules) };
+  const parts = { folder, read: (name: string) => bytesAt(folder + name), modules: bytesAt(modules) };
   const script = (name: string) => import(/* @vite-ignore */ folder + name).catch(failing('download'));
   const [{ loadPyodide }] = await Promise.all([script('pyodide.mjs'), script('pyodide.asm.mjs')]);
-  const answer = answerer(await loadInterpreter({ load: loadPyodide, folder, ...archives }));
+  const answer = answerer(await loadInterpreter({ load: loadPyodide, ...parts }));
   send({ isReady: true });
   return answer;
 }

@@ -17,8 +17,8 @@ export const START_MS = 120_000;
 export async function nodeInterpreter(): Promise<PyodideAPI> {
   const folder = await pythonFolder();
   const modules = execFileSync(CPYTHON, ['-m', 'fedbus.agents.gateway.tab_modules'], { maxBuffer: Infinity });
-  const packages = readFile(join(folder, 'packages.zip'));
-  return loadInterpreter({ load: loadPyodide, folder, packages, modules: Promise.resolve(modules) });
+  const read = (name: string) => readFile(join(folder, name));
+  return loadInterpreter({ load: loadPyodide, folder, read, modules: Promise.resolve(modules) });
 }
 
 /** Start Python in this thread. A start takes seconds, so tests should share one. */

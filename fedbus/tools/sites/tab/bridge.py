@@ -9,6 +9,9 @@ from typing import Protocol
 
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.sites.tab.calls import call
+from fedbus.tools.sites.tab.simd_matrices import use_kernels
+
+__all__ = ["answer", "use_kernels"]
 
 
 class ArrayBuffer(Protocol):
