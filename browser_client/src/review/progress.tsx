@@ -7,7 +7,7 @@ import { type Counts, hasOrder, sizeOf } from './views';
 import { titleOf } from './wording';
 
 /** Fewer labels may change few guesses by chance. */
-const GOOD_START = 20;
+export const GOOD_START = 20;
 
 export function Progress({ session, isInTab }: { session: Session; isInTab: boolean }): JSX.Element {
   const { counts, review, view } = session;

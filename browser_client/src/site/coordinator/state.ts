@@ -37,6 +37,11 @@ export class Refusal extends Error {
   ) {
     super(message);
   }
+
+  /** Whether a reload can end it. */
+  get mayReload(): boolean {
+    return this.kind === 'version' || this.kind === 'elsewhere';
+  }
 }
 
 export interface RunEnd {

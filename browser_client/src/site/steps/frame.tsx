@@ -1,0 +1,87 @@
+/** The top and the bottom of the page, and the small elements that all steps share. */
+import type { ComponentChildren, JSX } from 'preact';
+import { askFirst } from '../../ask_first';
+import { asSentence } from '../../dashboard/format';
+import type { Visit } from '../state/visit';
+
+export const Header = ({ site, children }: { site: string | null; children?: ComponentChildren }): JSX.Element => (
+  <header class="top site-top">
+    <span class="brand">
+      <img src="./icon.svg" width="24" height="24" alt="" />
+      fedbus
+    </span>
+    {children}
+    {site !== null && (
+      <span class="chip" id="site-name" title="The name under which you take part">
+        {site}
+      </span>
+    )}
+  </header>
+);
+
+export function Footer({ visit }: { visit: Visit }): JSX.Element {
+  const { stage } = visit;
+  const hasSent = stage.kind !== 'open' || stage.site.state.sentStamp !== null;
+  const deleteAll = async (): Promise<void> => {
+    const title = 'Delete everything in this browser?';
+    const details = <Consequences hasSent={hasSent} />;
+    if (await askFirst({ title, details, action: 'Delete everything' })) await visit.delete();
+  };
+  return (
+    <footer class="site-bottom">
+      <small>Your photos and labels are kept only in this browser.</small>
+      <button type="button" class="as-link" id="delete-all" onClick={() => void deleteAll()}>
+        Delete everything
+      </button>
+    </footer>
+  );
+}
+
+const Consequences = ({ hasSent }: { hasSent: boolean }): JSX.Element => (
+  <ul>
+    <li>Your labels, the small copies of your photos, the model and the link are deleted for good.</li>
+    <li>The photos on your device stay as they are.</li>
+    {hasSent && (
+      <>
+        <li>What you have sent stays in the shared model. To take it out, first choose “Withdraw” under “Send”.</li>
+        <li>
+          <b>You can never again send a summary of the same photos.</b> Two different summaries could reveal single
+          photos.
+        </li>
+      </>
+    )}
+  </ul>
+);
+
+export const Title = ({ children }: { children: ComponentChildren }): JSX.Element => <h1 tabIndex={-1}>{children}</h1>;
+
+/** Without `share`, the bar only shows that work goes on. */
+export function Meter({ label, share }: { label: string; share?: number | undefined }): JSX.Element {
+  // Preact cannot take the value from a bar that has had one.
+  return share === undefined ? (
+    <progress key="busy" aria-label={label} />
+  ) : (
+    <progress aria-label={label} value={share} />
+  );
+}
+
+export const Sentences = ({ of }: { of: readonly string[] }): JSX.Element => (
+  <ul class="sentences">
+    {of.map((line) => (
+      <li key={line}>{asSentence(line)}</li>
+    ))}
+  </ul>
+);
+
+interface NoteProps {
+  readonly id: string;
+  /** A `problem` stops the work, and a `caution` does not. */
+  readonly kind: 'problem' | 'caution';
+  readonly children: ComponentChildren;
+}
+
+export const Note = ({ id, kind, children }: NoteProps): JSX.Element => (
+  <div class="banner note" id={id} data-kind={kind} role={kind === 'problem' ? 'alert' : 'status'}>
+    {children}
+  </div>
+);

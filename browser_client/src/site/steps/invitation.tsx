@@ -1,0 +1,66 @@
+/** What an owner reads first: who asks, for what, and what it takes. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+import { byteSize, counted } from '../../dashboard/format';
+import { downloadBytes } from '../python/start';
+import { GOOD_START } from '../../review/progress';
+import type { Site } from '../state/site';
+import { Choosing } from './choosing';
+import { Title } from './frame';
+
+const CLASSES_AT_FIRST = 16;
+
+export function Invitation({ site }: { site: Site }): JSX.Element {
+  const { by, run, classes } = site.album.terms!;
+  return (
+    <div id="invitation">
+      <Title>Help to train a model that sorts photos</Title>
+      <p class="intro" id="who-asks">
+        The coordinator at <b>{site.host}</b> invites you, as <b>{site.login.site}</b>, to the run <b>{run}</b>.{' '}
+        {by !== '' && (
+          <>
+            It was started by <bdi>{by}</bdi>.
+          </>
+        )}
+      </p>
+      <section class="card">
+        <h2>The model learns these classes</h2>
+        <Classes names={classes} />
+      </section>
+      <ul class="promises">
+        <li>
+          <b>Your photos stay on this device.</b> Only a summary leaves, and only after you have approved it.
+        </li>
+        <li>
+          <b>You label about {GOOD_START} photos.</b> Then you get the model that all owners train together.
+        </li>
+        <li id="download-size">
+          <b>The download has {byteSize(site.encoderBytes + downloadBytes)}.</b> Most of it begins when you choose
+          photos. The browser keeps it.
+        </li>
+      </ul>
+      {site.mayAddPhotos && <Choosing site={site} isMain />}
+    </div>
+  );
+}
+
+function Classes({ names }: { names: readonly string[] }): JSX.Element {
+  const [showsAll, setShowsAll] = useState(false);
+  const shown = showsAll ? names : names.slice(0, CLASSES_AT_FIRST);
+  return (
+    <div class="class-names">
+      <ul id="classes">
+        {shown.map((name) => (
+          <li key={name}>
+            <bdi>{name}</bdi>
+          </li>
+        ))}
+      </ul>
+      {names.length > CLASSES_AT_FIRST && (
+        <button type="button" class="as-link" aria-expanded={showsAll} onClick={() => setShowsAll(!showsAll)}>
+          {showsAll ? 'Show fewer' : `Show all ${counted(names.length)}`}
+        </button>
+      )}
+    </div>
+  );
+}
