@@ -21,7 +21,7 @@ const PAGES: Readonly<Record<string, string[]>> = {
   production: ['index.html', 'lesson.html', 'review.html', 'site.html'],
   viewer: ['viewer.html'],
   kept: ['kept.html'],
-  harness: ['harness.html'],
+  harness: ['harness.html', 'harness/site.html'],
 };
 /** The modes that build a single file, which works without a server. */
 const ONE_FILE = ['viewer', 'kept'];

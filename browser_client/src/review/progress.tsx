@@ -41,7 +41,7 @@ export function Progress({ session, isInTab }: { session: Session; isInTab: bool
 
 const givenIn = (counts: Counts): number => counts.corrected + counts.confirmed;
 
-/** Say how labels reach a model: as the end of a sentence, and as one of its own. */
+/** Return what to do after labelling, both as a clause and as a sentence. */
 function afterwards({ is_at_site }: Review, isInTab: boolean): [string, string] {
   if (isInTab) return [', then go on', 'Then go on'];
   if (is_at_site) return ['. The next round uses your labels', 'The next round uses your labels'];

@@ -263,7 +263,8 @@ export class Session implements Labels {
         if (advice.listing === this.advice.listing) this.#follow(advice);
         else await this.refresh();
       } catch (error) {
-        this.problem = `Your labels are saved, but the guesses are out of date. ${asSentence((error as Error).message)}`;
+        const reason = asSentence((error as Error).message);
+        this.problem = `Your labels are saved, but the guesses are out of date. ${reason}`;
       }
       this.onChange();
     }

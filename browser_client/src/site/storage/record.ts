@@ -35,7 +35,7 @@ export interface Side {
   readonly file: string;
 }
 
-/** A photo's newest correction. `label` is a class name, or null if it was taken back. Later ones have higher numbers. */
+/** A photo's newest correction. `label` is a class name, or null if it was taken back. Numbers grow with time. */
 export interface Correction {
   readonly photo: string;
   readonly number: number;
