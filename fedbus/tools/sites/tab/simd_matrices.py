@@ -1,4 +1,4 @@
-"""Back the large matrix operations in a tab with ``browser_client/kernels/matrices.ts``, which shares Python's memory."""
+"""Do the large matrix operations of a tab in ``browser_client/kernels/matrices.ts``, on the memory of Python."""
 
 from __future__ import annotations
 
