@@ -1,7 +1,7 @@
 /** Load Pyodide with numpy, pydantic and the modules of fedbus. This works in a worker and in Node. */
 import { unzipSync } from 'fflate';
 import type { loadPyodide, PyodideAPI } from 'pyodide';
-import type { PyBuffer, PyIterable } from 'pyodide/ffi';
+import type { PyProxy } from 'pyodide/ffi';
 import type { Call, Reply } from './messages.ts';
 
 const PACKAGES = '/packages';
@@ -49,24 +49,19 @@ export async function loadInterpreter({ load, folder, read, modules }: Parts): P
   return pyodide;
 }
 
-/** Return the function that answers a call. It throws only if Python has crashed. */
+/** Return the function that answers a call. */
 export function answerer(pyodide: PyodideAPI): (call: Call) => Reply {
   const { answer } = pyodide.pyimport(BRIDGE);
   return ({ method, json, buffers }) => {
-    const reply: PyIterable = answer(method, json, buffers);
     try {
-      const [hasRaised, text, ...results] = [...reply] as [boolean, string, ...PyBuffer[]];
-      return hasRaised ? { raised: JSON.parse(text) } : { answer: { json: text, buffers: results.map(copyOut) } };
-    } finally {
+      const reply: PyProxy = answer(method, json, buffers);
+      // This copies the buffers out of Python's memory.
+      const [hasRaised, text, ...results] = reply.toJs() as [boolean, string, ...Uint8Array<ArrayBuffer>[]];
       reply.destroy();
+      if (hasRaised) return { raised: JSON.parse(text) };
+      return { answer: { json: text, buffers: results.map((result) => result.buffer) } };
+    } catch (error) {
+      return { failure: 'crash', detail: String(error) };
     }
   };
-}
-
-function copyOut(result: PyBuffer): ArrayBuffer {
-  const view = result.getBuffer('u8');
-  const copy = view.data.slice();
-  view.release();
-  result.destroy();
-  return copy.buffer;
 }

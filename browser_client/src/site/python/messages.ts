@@ -16,13 +16,14 @@ export interface Call {
   readonly buffers: readonly ArrayBuffer[];
 }
 
-export type Reply = { readonly answer: PythonAnswer } | { readonly raised: Raised };
-
 /** Why Python is gone. */
 export type Failure = 'download' | 'start' | 'crash';
 
-export type FromWorker =
-  | Reply
-  | { readonly fetchedBytes: number }
-  | { readonly isReady: true }
-  | { readonly failure: Failure; readonly detail: string };
+interface Failed {
+  readonly failure: Failure;
+  readonly detail: string;
+}
+
+export type Reply = { readonly answer: PythonAnswer } | { readonly raised: Raised } | Failed;
+
+export type FromWorker = Reply | { readonly fetchedBytes: number } | { readonly isReady: true };

@@ -54,5 +54,5 @@ async function start({ folder, modules }: Start): Promise<(call: Call) => Reply>
 
 onmessage = (first: MessageEvent<Start>) => {
   const started = start(first.data).catch(failing('start'));
-  onmessage = ({ data }: MessageEvent<Call>) => started.then((answer) => send(answer(data))).catch(failing('crash'));
+  onmessage = ({ data }: MessageEvent<Call>) => started.then((answer) => send(answer(data)));
 };

@@ -11,7 +11,7 @@ import type { Python } from '../../../src/site/python/python.ts';
 
 export const CPYTHON = join(import.meta.dirname, '../../../../.venv/bin/python');
 /** A time limit for a start, which may have to make Python's files first. */
-export const START_MS = 120_000;
+export const START_MS = 240_000;
 
 /** Return a new Pyodide in which numpy, pydantic and the tab's modules can be imported. */
 export async function nodeInterpreter(): Promise<PyodideAPI> {
@@ -30,9 +30,8 @@ export function startNodePython(interpreter: Promise<PyodideAPI> = nodeInterpret
     onerror: null,
     terminate() {},
     postMessage(message: Start | Call) {
-      const failure = 'method' in message ? 'crash' : 'start';
       const replied = started.then((answer) => send('method' in message ? answer(message) : { isReady: true }));
-      replied.catch((error) => send({ failure, detail: String(error) }));
+      replied.catch((error) => send({ failure: 'start', detail: String(error) }));
     },
   };
   return new PythonInWorker(worker, { folder: '', modules: '' }, () => {});
