@@ -217,15 +217,16 @@ async def test_each_refusal_and_each_end_has_its_own_state(shell: Shell, tabs: S
     await bern.until(study="parts", decision="approved")
     await bern.label(2)
     await bern.do("send")
-    assert "more rounds than you have approved" in (await bern.until(study="parts", decision="undecided"))["problem"]
+    too_many = "The coordinator asks for more rounds than you have approved. Approve again if you want to go on."
+    await bern.until(study="parts", decision="undecided", problem=too_many)
 
     await shell.run("run", "cancel", "parts")
     await bern.until(end={"kind": "cancelled"})
     await shell.run("run", "delete", "parts", "--yes")
     await bern.do("load")
     await bern.until(end={"kind": "deleted"}, model={"round": 1})
-    await federation.teach("parts")
-    await bern.until(study="parts", end=None, model=None, decision="undecided", lacksGroups=False)
+    await federation.teach("next")
+    await bern.until(study="next", end=None, model=None, decision="undecided", lacksGroups=False)
 
     await shell.run("site", "revoke", "bern")
     assert "revoked" in (await bern.until(refusal={"kind": "token"}))["refusal"]["message"]

@@ -121,7 +121,7 @@ export class Coordinator {
       // The gateway has now accepted this device.
       this.#tab.socket.start();
       this.#set({ connection: 'online' });
-      // A run that has ended can be listed again: after a restore, or as a new one with the same name.
+      // A run that has ended can be open again after a restore.
       const isBack = this.#run?.hasEnded && runs.includes(this.#run.study.run);
       if (String(runs) === chosenFrom && !isBack) continue;
       const hasChosen = await this.#attempt(() => patiently(() => this.#choose(runs), signal, onOutage));
@@ -240,7 +240,10 @@ export class Coordinator {
     const { connection, refusal, noStudy } = this.#own;
     const ofRun = run?.state ?? FIRST_STATE;
     const problem = ofRun.problem || this.#own.problem || socket.obstacle;
-    this.state = { ...ofRun, connection, refusal, noStudy: run ? null : noStudy, problem };
+    // The owner of an ended run would otherwise wait for the next one in vain.
+    const unfit = noStudy?.kind === 'unfit' ? ` ${noStudy.message}` : '';
+    const end = ofRun.end && { ...ofRun.end, message: ofRun.end.message + unfit };
+    this.state = { ...ofRun, end, connection, refusal, noStudy: run ? null : noStudy, problem };
     changes.notify();
     this.options.onChange(this.state);
   }

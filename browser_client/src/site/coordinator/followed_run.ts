@@ -6,17 +6,17 @@
  */
 import type { ObjectStore } from '../../objects/store';
 import { RefusalError } from '../../privacy/policy';
-import { messageOf } from '../../training/engine';
 import { SiteProblem } from '../core';
-import { type Changes, pauseAfter } from './changes';
-import { readFeed } from './feed';
+import type { Changes } from './changes';
+import { Duties, type DutyName, failureText } from './duties';
 import type { Learner, Photos, Scope } from './learner';
 import { logOf, type Memory, type Store } from './memory';
 import { keepModel, Scores } from './models';
 import type { Outbox } from './outbox';
-import { DeniedError, isOutage, randomId, type Requests } from './requests';
-import type { Duty, RunContext } from './run_context';
+import { DeniedError, randomId, type Requests } from './requests';
+import type { RunContext } from './run_context';
 import type { RunEvents } from './run_events';
+import { RunWatch } from './run_watch';
 import * as standing from './standing';
 import { type CoordinatorState, Refusal, type Study } from './state';
 import { SumsSender } from './sums';
@@ -36,21 +36,13 @@ export interface Tab {
   readonly onRefusal: (refusal: Refusal) => void;
 }
 
-type DutyName = 'feed' | 'join' | 'answer' | 'request' | 'note' | 'model' | 'scores';
-
 export class FollowedRun implements RunContext {
   readonly learner: Learner;
   readonly objects: ObjectStore;
   readonly #stopped = new AbortController();
   readonly #sums: SumsSender;
-  /** A duty that has failed rests, until the owner acts. */
-  readonly #failures = new Map<DutyName, unknown>();
-  #events: RunEvents | null = null;
-  /** Whether the feed is connected, so that the events are up to date. */
-  #isLive = false;
-  #isDeleted = false;
-  #isRewound = false;
-  #modelCount = 0;
+  readonly #duties: Duties;
+  readonly #watch: RunWatch;
   /** The `problem` of the last join that was posted, until the feed shows another join. */
   #told: { readonly problem: string | null; readonly after: RunEvents['joined'] } | null = null;
   /** The stamp of photos that have turned out to fill no group, for example because most are copies. */
@@ -65,17 +57,31 @@ export class FollowedRun implements RunContext {
     this.learner = tab.learner;
     this.objects = tab.objects;
     this.#sums = new SumsSender(this, tab.socket);
+    const { signal } = this.#stopped;
+    this.#duties = new Duties(tab.changes, signal, (name, error) => this.#fail(name, error));
+    this.#watch = new RunWatch({
+      ...study,
+      requests: tab.requests,
+      signal,
+      storedModel: () => memory.facts.model,
+      onRewind: () => this.#tryAgain(),
+      onModel: () => {
+        this.#duties.failures.delete('model');
+        this.#duties.failures.delete('scores');
+      },
+      onChange: tab.onChange,
+    });
   }
 
   get situation(): standing.Situation {
     const given = this.tab.photos();
     const photos = given && { ...given, areEnough: given.areEnough && given.stamp !== this.#tooFewAt };
-    const events = this.#isDeleted || this.#stopped.signal.aborted ? null : this.#events;
+    const events = this.#stopped.signal.aborted ? null : this.#watch.events;
     return { site: this.study.site, scope: this.scope, facts: this.memory.facts, events, photos };
   }
 
   get hasEnded(): boolean {
-    return this.#isDeleted || Boolean(this.#events?.finished);
+    return this.#watch.hasEnded;
   }
 
   /** Whether the site has joined, and would answer a task. */
@@ -85,17 +91,14 @@ export class FollowedRun implements RunContext {
 
   get state(): Omit<CoordinatorState, 'connection' | 'refusal' | 'noStudy'> {
     const { situation } = this;
-    const hasFailed = this.#failures.has('answer') || this.#failures.has('request') || this.#failures.has('join');
-    const isPassing = situation.photos?.arePassing && !standing.lacksGroups(situation);
-    const isStuck = hasFailed || this.hasEnded || (this.#answer !== null && !isPassing);
-    const sending = standing.sendingOf(situation, this.#isLive);
+    const sending = standing.sendingOf(situation, this.#watch.isLive);
     return {
       study: this.study,
-      end: this.#isDeleted ? standing.DELETED : standing.endOf(this.#events),
-      isRewound: this.#isRewound,
+      end: this.#watch.isDeleted ? standing.DELETED : standing.endOf(this.#watch.events),
+      isRewound: this.#watch.isRewound,
       decision: standing.decisionOf(situation),
       lacksGroups: standing.lacksGroups(situation),
-      sending: sending.stage === 'sending' && isStuck ? { stage: 'unsent' } : sending,
+      sending: sending.stage === 'sending' && this.#isStuck ? { stage: 'unsent' } : sending,
       sentStamp: standing.heldOrigin(situation)?.stamp ?? null,
       model: situation.facts.model,
       problem: this.#problem,
@@ -104,13 +107,13 @@ export class FollowedRun implements RunContext {
 
   start(): void {
     const scores = new Scores(this);
-    this.#read().catch((error: unknown) => this.#fail('feed', error));
-    void this.#keepUp('join', (events) => this.#join(events));
-    void this.#keepUp('answer', (events) => this.#sums.answer(events));
-    void this.#keepUp('request', async (events) => (this.takesTasks ? this.#sums.request(events) : undefined));
-    void this.#keepUp('note', (events) => this.#noteHeldSums(events));
-    void this.#keepUp('model', (events) => keepModel(this, events));
-    void this.#keepUp('scores', (events) => scores.send(events));
+    this.#watch.read().catch((error: unknown) => this.#fail('feed', error));
+    this.#keepUp('join', (events) => this.#join(events));
+    this.#keepUp('answer', (events) => this.#sums.answer(events));
+    this.#keepUp('request', async (events) => (this.takesTasks ? this.#sums.request(events) : undefined));
+    this.#keepUp('note', (events) => this.#noteHeldSums(events));
+    this.#keepUp('model', (events) => keepModel(this, events));
+    this.#keepUp('scores', (events) => scores.send(events));
   }
 
   stop(): void {
@@ -131,7 +134,7 @@ export class FollowedRun implements RunContext {
 
   async send(): Promise<void> {
     if (standing.decisionOf(this.situation) !== 'approved') throw new Error('Approve the study before you send.');
-    if (this.#failures.size > 0 || !standing.wishesToSend(this.situation)) this.#tryAgain();
+    if (this.#duties.failures.size > 0 || !standing.wishesToSend(this.situation)) this.#tryAgain();
     await this.memory.store({ wish: randomId() });
   }
 
@@ -144,73 +147,21 @@ export class FollowedRun implements RunContext {
   }
 
   async declareOtherPhotos(): Promise<void> {
-    await this.memory.store({ otherPhotosUpTo: this.#events?.submitted.at(-1) ?? 0 });
+    await this.memory.store({ otherPhotosUpTo: this.#watch.events?.submitted.at(-1) ?? 0 });
   }
 
   #tryAgain(): void {
-    this.#failures.clear();
+    this.#duties.failures.clear();
     this.#sums.reset();
-  }
-
-  // The feed
-
-  async #read(): Promise<void> {
-    const { requests, onChange } = this.tab;
-    const { site, run, id } = this.study;
-    const onOutage = (): void => {
-      this.#isLive = false;
-      onChange();
-    };
-    const last = await readFeed({ requests, site, run, signal: this.#stopped.signal, onOutage }, (events) => {
-      // A later run can have the same name.
-      if (events.start?.id !== id) return true;
-      this.#take(events);
-      return events.finished !== null;
-    });
-    this.#isDeleted = last?.start?.id !== id;
-    onChange();
-  }
-
-  #take(events: RunEvents): void {
-    if (events !== this.#events && this.#hasLost(events)) {
-      this.#isRewound = true;
-      this.#tryAgain();
-    }
-    if (this.#modelCount !== events.models.length) {
-      this.#modelCount = events.models.length;
-      this.#failures.delete('model');
-      this.#failures.delete('scores');
-    }
-    this.#events = events;
-    this.#isLive = true;
-    this.tab.onChange();
-  }
-
-  /** Return whether the events of a new connection lack something that this browser has seen. */
-  #hasLost(events: RunEvents): boolean {
-    const newest = this.#events?.ids.at(-1);
-    const { model } = this.memory.facts;
-    const lacksModel = model !== null && !events.models.some((other) => other.model.sha256 === model.sha256);
-    return newest === undefined ? lacksModel : !events.ids.includes(newest);
   }
 
   // The duties
 
-  async #keepUp(name: DutyName, duty: Duty): Promise<void> {
-    const { signal } = this.#stopped;
-    let outages = 0;
-    while (!signal.aborted) {
-      let next = this.tab.changes.next;
-      try {
-        const { events } = this.situation;
-        if (events && this.#isLive && !this.#failures.has(name)) await duty(events);
-        outages = 0;
-      } catch (error) {
-        if (isOutage(error)) next = pauseAfter(outages++, signal);
-        else this.#fail(name, error);
-      }
-      await next;
-    }
+  #keepUp(name: DutyName, duty: (events: RunEvents) => Promise<void>): void {
+    void this.#duties.keepUp(name, async () => {
+      const { events, isLive } = this.#watch;
+      if (events && isLive) await duty(events);
+    });
   }
 
   #fail(name: DutyName, error: unknown): void {
@@ -218,7 +169,7 @@ export class FollowedRun implements RunContext {
     if (error instanceof Refusal) return this.tab.onRefusal(error);
     const hasNoGroup = error instanceof SiteProblem && error.problem === 'few_photos' && name !== 'scores';
     if (hasNoGroup) this.#tooFewAt = this.tab.photos()?.stamp ?? null;
-    else this.#failures.set(name, error);
+    else this.#duties.failures.set(name, error);
     this.tab.onChange();
   }
 
@@ -236,7 +187,7 @@ export class FollowedRun implements RunContext {
   async #noteHeldSums({ held }: RunEvents): Promise<void> {
     const { facts } = this.memory;
     if (facts.wish !== null && !standing.wishesToSend(this.situation)) {
-      this.#failures.delete('request');
+      this.#duties.failures.delete('request');
       await this.memory.store({ wish: null });
     }
     if (JSON.stringify(held) !== JSON.stringify(facts.held)) await this.memory.store({ held });
@@ -244,32 +195,32 @@ export class FollowedRun implements RunContext {
 
   /** The `problem` of the site's last join. It is undefined before the first. */
   get #toldProblem(): string | null | undefined {
-    const joined = this.#events?.joined;
+    const joined = this.#watch.events?.joined;
     return this.#told && this.#told.after === joined ? this.#told.problem : joined?.problem;
   }
 
   /** The `problem` with which the site should have joined. Of a refused task, only the kind leaves. */
   get #answer(): string | null {
     const answer = standing.answerOf(this.situation, this.#toldProblem ?? null);
-    const failure = this.#failures.get('answer');
+    const failure = this.#duties.failures.get('answer');
     if (answer !== null || failure === undefined) return answer;
     if (failure instanceof SiteProblem) return failure.problem;
     // Any other error may be over after a reload, so it must not make the run fail.
     return failure instanceof RefusalError ? 'unprotected' : 'held_back';
   }
 
-  get #problem(): string {
-    const [failure] = this.#failures.values();
-    const isOver = this.hasEnded && failure instanceof DeniedError;
-    if (failure === undefined || isOver) return this.#setback;
-    if (failure instanceof RefusalError) return `Nothing was sent, because ${failure.message}. Tell the coordinator.`;
-    if (failure instanceof DeniedError) return `The coordinator answers: ${failure.message}.`;
-    return messageOf(failure);
+  /** Whether a wish to send needs something from the owner. */
+  get #isStuck(): boolean {
+    const { failures } = this.#duties;
+    if (this.hasEnded || failures.has('join') || failures.has('answer') || failures.has('request')) return true;
+    const { situation } = this;
+    const awaitsPhotos = situation.photos?.arePassing ?? true;
+    return standing.lacksGroups(situation) || (this.#answer !== null && !awaitsPhotos);
   }
 
-  get #setback(): string {
-    const setback = this.#events?.setback;
-    if (!setback || standing.wishesToSend(this.situation)) return '';
-    return `Your sums of round ${setback.round} are not in the model: ${setback.reason}. You can send them again.`;
+  get #problem(): string {
+    const [failure] = this.#duties.failures.values();
+    const isOver = this.hasEnded && failure instanceof DeniedError;
+    return failure === undefined || isOver ? standing.setbackOf(this.situation) : failureText(failure);
   }
 }

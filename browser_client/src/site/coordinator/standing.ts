@@ -101,6 +101,13 @@ function whatSendingAwaits({ events, photos }: Situation, isOnline: boolean): st
   return 'Sending your sums…';
 }
 
+/** Return why the site's last sums have not counted, or an empty text. */
+export function setbackOf(situation: Situation): string {
+  const setback = situation.events?.setback;
+  if (!setback || wishesToSend(situation)) return '';
+  return `Your sums of round ${setback.round} are not in the model: ${setback.reason}. You can send them again.`;
+}
+
 export const DELETED: RunEnd = {
   kind: 'deleted',
   message: 'The coordinator has deleted this run. Your photos, your labels and the last model are still here.',
