@@ -31,6 +31,8 @@ declare global {
      * that are there under the names in `get`.
      */
     keep: (put: Readonly<Record<string, number[]>>, get: string[], quota?: number) => Promise<(number[] | null)[]>;
+    /** Load the functions that pass photos, and add an input for a folder. */
+    passing: () => Promise<object>;
     /** Render the dashboard with this connection to a gateway, and with this tab as a client. */
     showPage: (link: GatewayLink, participation: Participation | null) => void;
   }
@@ -77,6 +79,8 @@ window.squared = async (address, target) => {
   const file = await (await fetch(address)).blob();
   return [...(await toImages([file], target, false)).data];
 };
+
+window.passing = () => import('./pass');
 
 window.keep = async (put, get, quota) => {
   const results = await deviceFeatures(async () => (quota === undefined ? {} : { quota }));
