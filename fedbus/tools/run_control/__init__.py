@@ -17,6 +17,7 @@ is the type and shape of one example.
 - Notices: ``start_notices``, ``data_notices``, ``code_notices`` and ``storage_notices``.
 - Successors: ``from_run``, ``inheritance``, ``forking`` and ``lineage``.
 - Reading runs: ``run_lookup``, ``run_models``, ``stored_doubts`` and ``photos``.
-- Sites and researchers: ``site_lookup``, ``site_budgets``, ``budget_advice``, ``accountability`` and ``gateway_bus``.
+- Sites and researchers: ``site_invitations``, ``site_lookup``, ``site_budgets``, ``budget_advice``,
+  ``accountability`` and ``gateway_bus``.
 - Taking data out: ``undo``, ``deletion`` and ``removals``.
 """

@@ -42,20 +42,24 @@ async def store_token(bus: Bus, record: TokenRecord, by: str = "") -> None:
     await AuditTrail(bus.connection).add(_of_token("invited", record, by or local_user()))
 
 
-async def revoke_token(bus: Bus, name: str) -> TokenRecord:
-    """Revoke the token with this ID, and record that the local user did. Raise TokenUnknownError if there is none."""
+async def revoke_token(bus: Bus, name: str, by: str = "") -> TokenRecord:
+    """Revoke the token with this ID, and record who did: ``by``, or else the local user.
+
+    Raises:
+        TokenUnknownError: there is no such token.
+    """
     before = await bus.tokens.find(name)
     record = await bus.tokens.revoke(name)
     if record != before:
-        await _record_removal(bus, _of_token("revoked", record, local_user()), record.id)
+        await _record_removal(bus, _of_token("revoked", record, by or local_user()), record.id)
     return record
 
 
-async def revoke_tokens(bus: Bus, site: str, records: list[TokenRecord]) -> None:
+async def revoke_tokens(bus: Bus, site: str, records: list[TokenRecord], by: str = "") -> None:
     """Revoke the site's tokens among ``records``. Callers read these once, because each record takes a request."""
     for record in records:
         if record.site == site and record.revoked is None:
-            await revoke_token(bus, record.id)
+            await revoke_token(bus, record.id, by)
 
 
 async def record_withdrawal(bus: Bus, site: str) -> None:

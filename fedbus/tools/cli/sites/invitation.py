@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-from urllib.parse import quote
 
 import httpx2
 
@@ -15,8 +14,8 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.agents.runtime.gateway_connection import GatewayConnection, http_client
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.site_packages import SITE_DISTRIBUTION
 from fedbus.tools.cli.shared.console import errors
+from fedbus.tools.run_control.site_invitations import install_line, quoted_address
 
 REPLY_S = 10.0
 """Seconds to wait for the gateway, which may have to pack the wheel first."""
@@ -50,21 +49,9 @@ async def install_instructions(url: str, extra: str = "tables") -> str:
         )
     # Only builds between releases have a plus in their version.
     check = _NO_RELEASE if "+" in wheel.file else _CHECK_OF_RELEASE
-    after = _AFTER_INSTALLING.format(address=_quoted(url))
+    after = _AFTER_INSTALLING.format(address=quoted_address(url))
     before = [_BEFORE_INSTALLING, _ABOUT_EXTRA[extra], _ABOUT_TRUST, check]
     return "\n".join([*before, install_line(url, wheel, extra), after])
-
-
-def _quoted(url: str) -> str:
-    """Return an address without the characters that a shell would interpret."""
-    return quote(url, safe=":/@[]%")
-
-
-def install_line(url: str, wheel: SiteWheelInfo, extra: str = "tables") -> str:
-    """Return the command for pip. Its double quotes work in the shells of Linux, macOS and Windows."""
-    address = _quoted(url)
-    # Python compiles the modules that a site uses. Compiling all others would only cost time and space.
-    return f'pip install --no-compile "{SITE_DISTRIBUTION}[{extra}] @ {address}/{wheel.file}#sha256={wheel.sha256}"'
 
 
 async def _offered_wheel() -> SiteWheelInfo | None:

@@ -20,6 +20,7 @@ from fedbus.agents.gateway import site_wheel
 from fedbus.agents.gateway.routes.site_wheel_paths import SiteWheelPaths
 from fedbus.agents.gateway.site_wheel import OfferedWheel, pack_site_wheel
 from fedbus.tools.cli.sites import invitation
+from fedbus.tools.run_control.site_invitations import install_line
 
 
 async def test_the_gateway_serves_the_wheel_that_it_names_and_no_other_version() -> None:
@@ -85,5 +86,5 @@ async def test_an_invitation_names_the_wheel_of_the_gateway_or_warns(
 
 
 def test_an_address_stays_text_in_the_command() -> None:
-    line = invitation.install_line('https://fl.example/a "$b`', SiteWheelInfo(file="a.whl", sha256="a" * 64))
+    line = install_line('https://fl.example/a "$b`', SiteWheelInfo(file="a.whl", sha256="a" * 64))
     assert Requirement(shlex.split(line)[-1]).url.startswith("https://fl.example/a%20%22%24b%60/a.whl")
