@@ -31,9 +31,9 @@ async def test_the_report_shows_three_models_and_no_curve(chromium: Browser, vie
         await go(page, f"runs/{RUN}")
         await expect(page.locator("#rounds tbody tr")).to_have_text(
             [
-                re.compile(r"Round 2 Accuracy 80 photos87.5%85.0%55.0%2 sites3 / 3"),
+                re.compile(r"Round 2 Accuracy 80 photos87.5%85.0%55.0%2 sites3 owners"),
                 "Agreement 100 photos90.0%99.0%80.0%1 site",
-                re.compile(r"Round 1 Accuracy 80 photos92.5%85.0%55.0%2 sites3 / 3"),
+                re.compile(r"Round 1 Accuracy 80 photos92.5%85.0%55.0%2 sites3 owners"),
                 "Agreement 100 photos90.0%99.0%80.0%1 site",
             ]
         )
@@ -43,12 +43,12 @@ async def test_the_report_shows_three_models_and_no_curve(chromium: Browser, vie
             await expect(accuracy.locator("li")).to_have_text(
                 [f"Shared model{shared}", "Own model85.0%", "Teacher55.0%"]
             )
-            await expect(accuracy).to_contain_text("accuracy on 80 test photos at 2 sites")
+            await expect(accuracy).to_contain_text("accuracy on 80 test photos at 2 of 4 sites")
             await expect(accuracy).to_contain_text("Too few photos to tell whether it beats the own model")
             await expect(agreement).not_to_contain_text(re.compile("accuracy|points", re.IGNORECASE))
-            await expect(page.locator("#quality")).to_contain_text("porto has no scores: it has too few photos")
+            await expect(page.locator("[data-site=porto]")).to_contain_text("too few photos")
             await expect(page.locator("#unconfirmed")).to_contain_text("class 3")
-            await expect(page.locator("[data-site=oslo]")).to_contain_text("Agreement on 100 training photos")
+            await expect(page.locator("[data-site=oslo]")).to_contain_text(re.compile("[Aa]greement on 100 training"))
             await expect(page.locator("main")).not_to_contain_text(OF_OTHER_RUNS)
             await expect(page.locator("#curves")).to_have_count(0)
             assert await page.evaluate("document.documentElement.scrollWidth") == 390

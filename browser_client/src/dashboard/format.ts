@@ -49,6 +49,11 @@ const TIME_OF_DAY = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const DAY = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
 export const clockTime = (time: string): string => TIME_OF_DAY.format(new Date(time));
 
+const MINUTE_OF_DAY = new Intl.DateTimeFormat('en-GB', { timeStyle: 'short' });
+/** Format a time of a run that lasts for weeks: "23 Dec, 14:03". */
+export const dayAndTime = (time: string): string =>
+  `${DAY.format(new Date(time))}, ${MINUTE_OF_DAY.format(new Date(time))}`;
+
 /** Format a time of a run that began at `start`. On a later day, it has the date: "23 Dec, 14:03:05". */
 export function runTime(time: string, start: string): string {
   const day = DAY.format(new Date(time));

@@ -9,6 +9,7 @@ import {
   REFUSAL_CODES,
 } from '../gateway/api';
 import { listedContents } from '../runs/contents';
+import { type Checked, list, record, text } from '../schemas/checks';
 import type { KINDS } from '../schemas/generated/constants';
 import { type Obstacle, type RunLine, ServerStatus, type SiteState } from '../schemas/generated/gateway';
 import { offerLogin } from '../tab/login';
@@ -32,6 +33,11 @@ export type Deletion =
   | { readonly state: 'deleted'; readonly said: string }
   | { readonly state: 'failed'; readonly problem: string; readonly uploads: readonly string[] };
 
+/** The invitation of an owner of photos. Both the `link` and the `commands` for Python contain the site's token. */
+const OwnerLink = record({ site: text(), link: text(), commands: text() });
+export type OwnerLink = Checked<typeof OwnerLink>;
+export const OwnerLinks = list(OwnerLink);
+
 /** The lists that a poll should refresh. The others keep their last content. */
 export interface WantedLists extends Readonly<Record<'runs' | 'clients' | 'sites', boolean>> {
   /** The run whose obstacles are wanted, or null for those of the newest open runs. */
@@ -51,6 +57,8 @@ export class GatewayState {
   /** The invited sites. Empty while their states are unknown. */
   sites: readonly SiteState[] = [];
   readonly deletions = new Map<string, Deletion>();
+  /** The links that this tab has made, by site. They are never stored, so a reload forgets them. */
+  readonly ownerLinks = new Map<string, OwnerLink>();
   /** True if a run may be missing in `runList`. The next poll then requests that list even if it is not wanted. */
   protected isRunListOld = true;
   /** When the next poll is due, by `performance.now()`. Infinity stops the polling. */
@@ -119,6 +127,10 @@ export class GatewayState {
   /** True with a token for the pooled results of one run at sites. */
   get isViewer(): boolean {
     return this.me?.only === 'pooled results';
+  }
+
+  keepLinks(links: readonly OwnerLink[]): void {
+    for (const link of links) this.ownerLinks.set(link.site, link);
   }
 
   /** Delete a run and these uploads, and keep the state of that in `deletions`. */

@@ -458,22 +458,3 @@ describe('a study', () => {
     expect([has('.banner'), paper()]).toEqual([false, undefined]);
   });
 });
-
-describe('a run whose sites label their own photos', () => {
-  const settings = { sites: SITES, strategy: 'class-sums', labelling: { provider: 'model', model: 'siglip' } };
-
-  test.each([
-    [2, false],
-    [3, true],
-  ])('with a quorum of %i names a site with too few photos as a trouble: %s', async (quorum, isNamed) => {
-    const story = new Story().start(settings);
-    for (const user of SITES) story.add('user.joined', { user, problem: user === 'oslo' ? 'few_photos' : null });
-    await visit(RUN, story.plan(1, SITES, { quorum }));
-    expect(textOf(one('#run-status')).includes('oslo has too few photos')).toBe(isNamed);
-  });
-
-  test('tells the coordinator to ask the owners before the next round', async () => {
-    await visit(RUN, new Story().start(settings).plan(1, SITES).submit(1, 'bern').close(1).publish(1));
-    expect(textOf(one('#run-status'))).toContain('ask them before you start the next round');
-  });
-});

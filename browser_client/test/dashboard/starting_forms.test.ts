@@ -237,31 +237,44 @@ describe('the page “Train at sites”', () => {
     expect(textOf(one('#start-commands'))).toMatch(/oslo -o schema.json .* --model timm\//);
   });
 
-  test('starts a run at the chosen sites with unlabelled photos, and returns to the form after a failure', async () => {
+  test('invites the owners of unlabelled photos, and keeps their links through a failed start', async () => {
+    const link = { site: 'annas-shop', link: `${BASE}site.html#token=fb_secret`, commands: 'join fb_secret' };
     server = new ScriptedServer({
       'site-runs/check': { problems: {}, command: '' },
-      'site-runs': { run: 'parts' },
+      'site-runs': { run: 'parts', links: [link] },
       'site-runs/parts': { phase: 'failed', detail: 'the hub does not answer' },
     });
     model = server.dashboard();
     page([site('bern', 'away'), site('lyon', 'connected'), site('oslo', 'revoked'), site('rome', 'connected')]);
     await click(all('[type=radio]')[3]!);
-    expect(textOf(one('#invite-command'))).toMatch(/ --photos$/);
     await enter(field('classes'), 'scratch\ndent');
+    await enter(field('owners'), '東京');
     await click(all('[type=checkbox]')[2]!);
     await submit(one('#photo-sites-form'));
-    expect([invalid(), server.got('site-runs'), field('name').closest('details')]).toEqual([['name'], [], null]);
+    expect([invalid(), server.got('site-runs')]).toEqual([['owners', 'name', 'by'], []]);
+    await enter(field('owners'), "Anna's shop");
     await enter(field('name'), 'parts');
+    await enter(field('by'), 'Maria');
     await submit(one('#photo-sites-form'));
-    expect(server.got('site-runs')).toEqual([{ name: 'parts', classes: 'scratch\ndent', sites: ['bern', 'lyon'] }]);
+    const form = { name: 'parts', by: 'Maria', classes: 'scratch\ndent', address: model.api!.base };
+    expect(server.got('site-runs')).toEqual([{ ...form, sites: ['bern', 'lyon'], owners: ['annas-shop'] }]);
+    expect(texts('.address')).toEqual([link.link]);
+    expect(JSON.stringify([{ ...sessionStorage }, { ...localStorage }])).not.toContain('fb_secret');
     await wait(700);
     await wait();
-    expect([texts('.problem'), field('classes').value]).toEqual([['The hub does not answer.'], 'scratch\ndent']);
+    expect([textOf(one('.problem')), field('classes').value]).toEqual([
+      expect.stringMatching(/^The hub/),
+      form.classes,
+    ]);
+
+    server.answers['site-runs'] = { run: 'parts', links: [] };
     server.answers['site-runs/parts'] = { phase: 'started', detail: '' };
+    page([site('annas-shop', 'away')]);
     await submit(one('#photo-sites-form'));
     await wait(700);
     await wait();
-    expect(location.hash).toBe('#/runs/parts');
+    expect(server.got('site-runs').at(-1)).toEqual({ ...form, sites: ['annas-shop'], owners: [] });
+    expect([texts('.address'), one('.preparing a').getAttribute('href')]).toEqual([[link.link], '#/runs/parts']);
   });
 
   test.each([

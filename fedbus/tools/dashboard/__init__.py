@@ -9,6 +9,7 @@ response's ``said`` is a sentence for the dashboard to show.
 - Jobs: ``data_jobs`` runs the programs ``data_worker``, ``label_upload`` and ``start_worker``, which report through
   ``worker_process`` and ``upload_listener``.
 - Runs that need a build: ``built_runs`` serves ``visitor_form`` and ``site_form``, which share ``typed_classes``.
+- Owners of photos: ``site_runs`` starts their run, and ``owner_links`` invites them.
 - Visitors: ``embedding`` and ``undo``.
 - Researchers: ``research`` and ``study_upload``.
 - Results: ``downloads``, ``write_download``, ``run_photos`` and ``privacy_audits``.

@@ -14,7 +14,6 @@ from starlette.responses import JSONResponse, Response
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
-from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.request_body import InvalidRequestError, read_body
 from fedbus.bus.errors import FedbusError
@@ -25,19 +24,17 @@ from fedbus.tools.dashboard.site_form import SiteForm
 from fedbus.tools.dashboard.visitor_form import VisitorForm
 from fedbus.tools.run_control.run_commands import check_free, new_run_name
 from fedbus.tools.run_control.run_lookup import RunUnknownError
-from fedbus.tools.run_control.site_lookup import invited_names
 
-Form = VisitorForm | SiteForm
 START_PROGRAM = "fedbus.tools.dashboard.start_worker"
 MAX_OPEN_JOBS = 8
 """Unfinished preparations at which the gateway refuses another run."""
 
 
-class BuiltRuns:
+class BuiltRuns[Form: (VisitorForm, SiteForm)]:
     """The HTTP endpoints of one form, for the role ``admin``. All share ``jobs``, so one model is built at a time."""
 
     def __init__(self, driver: CoreDriver, runs: RunControl, jobs: DataJobs, form: type[Form]) -> None:
-        self._form = form
+        self._form: type[Form] = form
         self._driver = driver
         self._runs = runs
         self._jobs = jobs
@@ -50,6 +47,12 @@ class BuiltRuns:
 
     async def start(self, request: Request) -> Response:
         """Add the job that builds the model, and starts the run and its first round."""
+        form = await self._startable(request)
+        await self._add_job(form, request.scope[GRANT].person)
+        return JSONResponse({"run": form.name}, 202)
+
+    async def _startable(self, request: Request) -> Form:
+        """Return the form of a request, with a name. Raise FedbusError if its run cannot start now."""
         form = await read_body(request, self._form)
         form.name = form.name or new_run_name()
         # A gateway without the operator's login fails here, before the slow work.
@@ -58,9 +61,11 @@ class BuiltRuns:
             raise InvalidRequestError(f"{field}: {problem}", hint="correct it in the form")
         if len(self._jobs.unfinished()) >= MAX_OPEN_JOBS:
             raise InvalidRequestError(f"the gateway is preparing {MAX_OPEN_JOBS} other runs", hint="try again later")
-        job_request = self._job_request(form, request.scope[GRANT].person)
+        return form
+
+    async def _add_job(self, form: Form, person: str) -> None:
+        job_request = self._job_request(form, person)
         await self._jobs.add(_job_id(form.name), job_request, partial(run_process, program=START_PROGRAM))
-        return JSONResponse({"run": form.name}, 202)
 
     async def state(self, request: Request) -> Response:
         """Return the ``phase`` of a requested run, and as ``detail`` the stage of its build or why it failed."""
@@ -92,11 +97,6 @@ class BuiltRuns:
             problems["name"] = problem
         elif self._jobs.find(_job_id(form.name)) in self._jobs.unfinished():
             problems["name"] = "a run with this name is being prepared"
-        if isinstance(form, SiteForm) and form.sites:
-            try:
-                form.sites = list(await invited_names(self._driver.bus, form.sites))
-            except WrongUsageError as error:
-                problems["sites"] = error.message
         return problems
 
     def _job_request(self, form: Form, person: str) -> JobRequest:

@@ -19,6 +19,7 @@ from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.request_body import Body, InvalidRequestError, read_body
 from fedbus.bus.schemas.tokens import TokenLimits, new_token
+from fedbus.tools.dashboard.invitations import check_has_tokens
 from fedbus.tools.dashboard.run_control import RunControl
 from fedbus.tools.run_control.accountability import store_token
 from fedbus.tools.run_control.run_lookup import find_run
@@ -128,9 +129,5 @@ class Embedding:
     async def _read(self, request: Request) -> EmbeddingPage:
         """Parse the request's body. Refuse it if the gateway is open, which means that it requires no tokens yet."""
         page = await read_body(request, EmbeddingPage)
-        if self._driver.access.table.is_open:
-            raise InvalidRequestError(
-                "this gateway has no tokens yet, and the first one would lock you out",
-                hint="run fedbus token create --role admin, and open the dashboard with that token",
-            )
+        check_has_tokens(self._driver)
         return page

@@ -56,6 +56,15 @@ class Invitations:
         )
 
 
+def check_has_tokens(driver: CoreDriver) -> None:
+    """Raise InvalidRequestError if the gateway is open, which means that it requires no tokens yet."""
+    if driver.access.table.is_open:
+        raise InvalidRequestError(
+            "this gateway has no tokens yet, and the first one would lock you out",
+            hint="run fedbus token create --role admin, and open the dashboard with that token",
+        )
+
+
 def reachable(address: str, listens_on: str) -> str:
     """Return the dashboard's URL for other devices. A loopback host is replaced by this machine's network address.
 

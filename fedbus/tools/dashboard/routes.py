@@ -19,6 +19,7 @@ from fedbus.tools.dashboard.data_folder import DataUnknownError
 from fedbus.tools.dashboard.downloads import Downloads, FileName
 from fedbus.tools.dashboard.embedding import Embedding
 from fedbus.tools.dashboard.invitations import Invitations
+from fedbus.tools.dashboard.owner_links import OwnerLinks
 from fedbus.tools.dashboard.privacy_audits import PrivacyAudits
 from fedbus.tools.dashboard.research import Research
 from fedbus.tools.dashboard.run_control import RunControl
@@ -26,7 +27,7 @@ from fedbus.tools.dashboard.run_deletion import RunDeletion
 from fedbus.tools.dashboard.run_labels import RunLabels
 from fedbus.tools.dashboard.run_photos import RunPhotos
 from fedbus.tools.dashboard.run_truth import serve_truth
-from fedbus.tools.dashboard.site_form import SiteForm
+from fedbus.tools.dashboard.site_runs import SiteRuns
 from fedbus.tools.dashboard.status import StatusPaths
 from fedbus.tools.dashboard.undo import Undo
 from fedbus.tools.dashboard.visitor_form import VisitorForm
@@ -63,7 +64,8 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
         research = Research(driver, runs)
         undo = Undo(runs)
         visitor_runs = BuiltRuns(driver, runs, data.jobs, VisitorForm)
-        site_runs = BuiltRuns(driver, runs, data.jobs, SiteForm)
+        links = OwnerLinks(driver, runs)
+        site_runs = SiteRuns(driver, runs, data.jobs, links)
         embedding = Embedding(driver, runs)
         labels = RunLabels(driver.bus)
         status = StatusPaths(driver, diagnosis).status
@@ -81,6 +83,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/site-runs/check", site_runs.check),
             route("POST", "/site-runs", site_runs.start),
             route("GET", "/site-runs/{run}", site_runs.state),
+            route("POST", "/runs/{run}/links", links.renew),
             # These serve runs with visitors.
             route("POST", "/runs/{run}/back", undo.go_back),
             route("POST", "/runs/{run}/removals", undo.take_out),

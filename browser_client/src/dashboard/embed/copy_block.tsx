@@ -4,8 +4,33 @@ import { useRef, useState } from 'preact/hooks';
 
 /** `label` tells screen readers what is copied. With `isMain`, copying is the view's main action. */
 export function CopyBlock(props: { text: string; label: string; id?: string; isMain?: boolean }): JSX.Element {
-  const { text, label, id, isMain } = props;
+  const { text, label, id, isMain = false } = props;
   const block = useRef<HTMLPreElement>(null);
+  const select = (): string => {
+    getSelection()?.selectAllChildren(block.current!);
+    return 'Selected';
+  };
+  return (
+    <div class="copy-block">
+      <pre ref={block} id={id} tabIndex={0}>
+        {text}
+      </pre>
+      <CopyButton text={text} caption="Copy" label={`the ${label}`} isMain={isMain} onFailure={select} />
+    </div>
+  );
+}
+
+interface CopyButtonProps {
+  readonly text: string;
+  readonly caption: string;
+  /** What screen readers add to the caption. */
+  readonly label: string;
+  readonly isMain?: boolean;
+  /** Let the person copy by hand, because a page without HTTPS has no clipboard. It can return a new caption. */
+  readonly onFailure: () => string | void;
+}
+
+export function CopyButton({ text, caption, label, isMain, onFailure }: CopyButtonProps): JSX.Element {
   // The button shows the outcome of the last click only as long as the text is still the same.
   const [last, setLast] = useState<{ text: string; outcome: string } | null>(null);
   const copy = async (): Promise<void> => {
@@ -13,20 +38,13 @@ export function CopyBlock(props: { text: string; label: string; id?: string; isM
       await navigator.clipboard.writeText(text);
       setLast({ text, outcome: 'Copied' });
     } catch {
-      // A page without HTTPS has no clipboard. Select the text, so that the person can copy it by hand.
-      getSelection()?.selectAllChildren(block.current!);
-      setLast({ text, outcome: 'Selected' });
+      setLast({ text, outcome: onFailure() ?? caption });
     }
   };
   return (
-    <div class="copy-block">
-      <pre ref={block} id={id} tabIndex={0}>
-        {text}
-      </pre>
-      <button type="button" class={isMain ? '' : 'quiet'} aria-live="polite" onClick={() => void copy()}>
-        {last?.text === text ? last.outcome : 'Copy'}
-        <span class="unseen"> the {label}</span>
-      </button>
-    </div>
+    <button type="button" class={isMain ? '' : 'quiet'} aria-live="polite" onClick={() => void copy()}>
+      {last?.text === text ? last.outcome : caption}
+      <span class="unseen"> {label}</span>
+    </button>
   );
 }

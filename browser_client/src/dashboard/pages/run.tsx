@@ -6,6 +6,7 @@ import { currentRound, roundsDone } from '../../runs/run_view';
 import { useModel, useRunName } from '../context';
 import type { Loadable } from '../loading';
 import type { OpenRun } from '../model';
+import { OwnerList } from '../owners/owner_list';
 import { Classes } from '../parts/classes';
 import { Confusion } from '../parts/confusion';
 import { Doubts } from '../parts/doubts';
@@ -39,7 +40,9 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   // have first loaded or failed.
   const isSettled = details.value !== null || !details.isLoading;
   const { places: hasVisitors, shared_model: servesWebPages, labels: hasDataOnServer } = view.has;
-  const hasSites = view.real_users.size > 0;
+  const hasOwners = view.has.rounds_on_request;
+  const hasSites = view.real_users.size > 0 && !hasOwners;
+  const isOpen = view.finished_at === null;
   // A model that web pages or sites already use can be downloaded before the run ends.
   const isInUse = servesWebPages || view.has.rounds_on_request;
   const hasDownloads = (view.finished_at !== null || isInUse) && roundsDone(view) > 0;
@@ -48,7 +51,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const foldsCards = view.finished_at !== null && isLive && isNarrow();
   return (
     <FoldsCards.Provider value={foldsCards}>
-      <RunStatus run={run} />
+      <RunStatus run={run}>{hasOwners && isOpen && <OwnerList run={run} />}</RunStatus>
       <Doubts run={run} details={details.value} />
       {isSettled ? <Quality run={run} details={details.value} /> : <div class="card quality" aria-busy="true" />}
       <ReviewLink run={run} />
@@ -57,9 +60,10 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       {drawnSections > 2 && (
         <>
           {hasSites && <Sites run={run} />}
+          {hasOwners && !isOpen && <OwnerList run={run} />}
           <Privacy view={view} />
           <div class="columns even">
-            {!isCompleted && <CurrentRound run={run} round={currentRound(view)} />}
+            {!isCompleted && !hasOwners && <CurrentRound run={run} round={currentRound(view)} />}
             <About run={run} />
           </div>
         </>

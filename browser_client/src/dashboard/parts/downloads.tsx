@@ -46,7 +46,9 @@ function useDownloads(run: OpenRun) {
 export function ModelDownload({ run }: { run: OpenRun }): JSX.Element | null {
   const { round, serves, hasModel, busy, problem, save } = useDownloads(run);
   if (!serves('exports') || !hasModel) return null;
-  const label = round === newestRound(run.playback.view) ? 'Download model' : `Download ${roundName(round)}`;
+  const { view } = run.playback;
+  const newestLabel = view.has.rounds_on_request ? 'Download model (ONNX)' : 'Download model';
+  const label = round === newestRound(view) ? newestLabel : `Download ${roundName(round)}`;
   return (
     <>
       <button type="button" disabled={busy !== ''} onClick={() => void save(`rounds/${round}/model.zip`)}>

@@ -10,6 +10,7 @@ import type { OpenRun } from '../model';
 import { useCommands } from '../run/command';
 import { DeleteRun } from '../run/deletion';
 import { wordingOf } from '../wording';
+import { Problem } from './elements';
 
 /** The button that opens the dialog, or that deletes a run which has ended. */
 export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
@@ -31,6 +32,28 @@ export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
       </dialog>
     </>
   );
+}
+
+/** The button that ends a run which would otherwise stay open. */
+export function EndRun({ run }: { run: OpenRun }): JSX.Element | null {
+  const { isAllowed, isBusy, response, send } = useCommands(run);
+  if (!isAllowed) return null;
+  const end = async (): Promise<void> => {
+    if (await askToEnd(run.playback.run)) await send('cancel', {});
+  };
+  return (
+    <>
+      <button type="button" class="quiet" disabled={isBusy} onClick={() => void end()}>
+        End the run
+      </button>
+      {response?.isError && <Problem>{response.text}</Problem>}
+    </>
+  );
+}
+
+function askToEnd(run: string): Promise<boolean> {
+  const details = 'An ended run cannot be continued, and its open round is lost. Its events and models are kept.';
+  return askFirst({ title: `End run ${run}?`, details, action: 'End the run' });
 }
 
 export const CannotManage = (): JSX.Element => (
@@ -98,9 +121,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   };
   const end = async (event: Event): Promise<void> => {
     event.preventDefault();
-    const details = 'An ended run cannot be continued, and its open round is lost. Its events and models are kept.';
-    const isAgreed = await askFirst({ title: `End run ${view.run}?`, details, action: 'End the run' });
-    if (isAgreed) await commands.send('cancel', { reason });
+    if (await askToEnd(view.run)) await commands.send('cancel', { reason });
   };
   const values = {
     round: next,

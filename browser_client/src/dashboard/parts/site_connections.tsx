@@ -49,6 +49,9 @@ function hindrances({ version, withheld, undecided, declined }: SiteState): stri
   return texts;
 }
 
+/** An owner's closed tab is normal. The page of a run says if it needs a site that is away. */
+const chipOf = (site: SiteState): string => (connectionOf(site) === 'away' ? 'absent' : connectionOf(site));
+
 /** List the invited sites, if any. A site without a valid token is `revoked`, also if its invitation only expired. */
 export function InvitedSites(): JSX.Element | null {
   const { sites } = useModel();
@@ -58,7 +61,7 @@ export function InvitedSites(): JSX.Element | null {
       <ul class="plain invited">
         {sites.map((site) => (
           <li key={site.site}>
-            <b>{site.site}</b> <Chip kind={connectionOf(site)}>{site.expired ? 'expired' : connectionOf(site)}</Chip>
+            <b>{site.site}</b> <Chip kind={chipOf(site)}>{site.expired ? 'expired' : connectionOf(site)}</Chip>
             {hindrances(site).map((text) => (
               <small key={text}> {asSentence(text)}</small>
             ))}

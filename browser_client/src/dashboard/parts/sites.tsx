@@ -115,12 +115,15 @@ function Site(props: SiteProps): JSX.Element {
   else if (hasRefused) activity = <Chip kind="awaited">refused</Chip>;
   else if (isUndecided(site)) activity = <Chip kind="open">approval awaited</Chip>;
   const evaluation = evaluations.get(until ?? Math.max(...evaluations.keys()));
+  // Owners of unlabelled photos may have only a browser, and are mostly away.
+  const needsCommands = owed !== null && !isExcused && !view.has.rounds_on_request;
+  const connectionKind = view.has.rounds_on_request && connection === 'away' ? 'absent' : connection;
   const note = isExcused ? `round ${round!.round} went on without it: ${task.reason}` : whatIsMissing(site, evaluation);
   return (
     <li data-site={user}>
       <div class="tools">
         <h3>{task ? <Link to={{ view: 'user', run: name, round: round!.round, user }}>{user}</Link> : user}</h3>
-        {isCurrent && connection && <Chip kind={connection}>{connection}</Chip>}
+        {isCurrent && connectionKind && <Chip kind={connectionKind}>{connection}</Chip>}
         {isExcused ? <Chip kind="excused">excused</Chip> : owed && activity}
         {hasAnswered && !owed && <Chip kind="completed">answered round {round!.round}</Chip>}
       </div>
@@ -130,7 +133,7 @@ function Site(props: SiteProps): JSX.Element {
           <ExternalText>{asSentence(problem || note)}</ExternalText>
         </p>
       )}
-      {owed && !isExcused && <WayOn site={site} run={view.run} isRevoked={connection === 'revoked'} />}
+      {needsCommands && <WayOn site={site} run={view.run} isRevoked={connection === 'revoked'} />}
       {view.has.interim_models && <SiteScores {...props} />}
       {view.has.side_by_side && <SiteSideBySide run={run} site={user} until={until} />}
     </li>

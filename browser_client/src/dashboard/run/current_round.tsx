@@ -41,21 +41,15 @@ export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | 
       aside={<Link to={{ view: 'round', run: name, round: round.round }}>Round details</Link>}
     >
       <RoundProgress run={run} round={round} />
-      {view.real_users.size > 0 && view.finished_at === null && <p class="lead">{patienceOf(view, round)}</p>}
+      {view.real_users.size > 0 && view.finished_at === null && <p class="lead">{patienceOf(round)}</p>}
       <UserGrid run={run} round={round} />
     </Card>
   );
 }
 
 /** Say how long a round waits for sites. */
-function patienceOf({ has }: RunView, { quorum, users }: RoundView): string {
+function patienceOf({ quorum, users }: RoundView): string {
   if (quorum >= users) return 'This round needs the answer of every site, and waits for it.';
-  if (has.rounds_on_request && has.masks) {
-    return (
-      `This round needs the answers of ${quantity(quorum, 'sites')}, and of each site in the newest model, unless it ` +
-      'is revoked or has left the run.'
-    );
-  }
   return (
     `This round needs the answers of ${quantity(quorum, 'sites')}. It then goes on without those that have refused, ` +
     'cannot take part, or stay away or undecided for too long.'

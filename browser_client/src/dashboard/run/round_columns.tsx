@@ -4,7 +4,7 @@ import { scoredRounds } from '../../runs/best';
 import { hasEvaluations, onlyGuesses } from '../../runs/contents';
 import { isNamed, valueIn } from '../../runs/criterion';
 import { formatSeconds } from '../../runs/durations';
-import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_view';
+import { countedUpdates, isCounted, rejectedTasks, type RoundView } from '../../runs/round_view';
 import { measuresOwn, ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
 import { roundSeconds } from '../../runs/timing';
 import { capital, counted, NONE, quantity } from '../format';
@@ -79,7 +79,8 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
       });
     }
   }
-  yield textColumn('Updates', (round) => (round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`));
+  if (has.rounds_on_request) yield textColumn('Sent by', sendersText);
+  else yield textColumn('Updates', (round) => (round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`));
   if (shown.some((round) => rejectedTasks(round).length > 0)) yield { heading: 'Rejected', cell: rejectedCell };
   // Masked updates report no numbers of examples, a run with visitors has the counts above, and a fit only sums up
   // rows.
@@ -92,6 +93,13 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
     yield textColumn('ε so far', ({ privacy }) => (privacy ? epsilonText(privacy.epsilon) : NONE));
   }
   yield textColumn('Duration', (round) => durationText(view, round));
+}
+
+/** Most rounds with owners of photos have one sender. */
+function sendersText({ tasks }: RoundView): string {
+  const senders = [...tasks.values()].filter(isCounted);
+  if (senders.length > 1) return quantity(senders.length, 'owners');
+  return senders[0]?.user ?? NONE;
 }
 
 function accuracyColumn(view: RunView): RoundColumn {

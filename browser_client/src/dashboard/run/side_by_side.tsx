@@ -8,7 +8,7 @@ import { problemOf } from '../../runs/real_users';
 import { sideBySideOf, type SideBySideResult } from '../../runs/side_by_side';
 import type { PooledSideBySide, SideBySide } from '../../schemas/generated/events';
 import { SIDE_BY_SIDE } from '../../schemas/generated/results';
-import { capital, NONE, quantity, shortList } from '../format';
+import { capital, NAMES_IN_A_LINE, NONE, quantity, shortList } from '../format';
 import { ACCURACY } from '../metric';
 import type { OpenRun } from '../model';
 import { ExternalText, Figure } from '../parts/elements';
@@ -31,9 +31,11 @@ export function sideBySideText(counts: SideBySide): string {
   return `${basisText(counts)}: ${figures.join(', ')}`;
 }
 
-/** The card with the pooled scores of a round's model, by default of the newest one. */
+/** The card with the pooled scores of a round's model, by default of the newest one that has any. */
 export function SideBySideCard({ run, round }: { run: OpenRun; round?: number }): JSX.Element | null {
-  const result = sideBySideOf(run.playback.view, round);
+  // Only the owners who are there score a model, so the newest may never get scores.
+  const scored = [...run.playback.view.rounds.values()].filter(({ evaluation }) => evaluation?.side_by_side.length);
+  const result = sideBySideOf(run.playback.view, round ?? scored.at(-1)?.round);
   if (result === null && round !== undefined) return null;
   return (
     <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={false}>
@@ -41,7 +43,7 @@ export function SideBySideCard({ run, round }: { run: OpenRun; round?: number })
         <Scores run={run} result={result} />
       ) : (
         <div id="no-scores">
-          <h2>No model{run.playback.view.finished_at === null && ' yet'}</h2>
+          <h2>No scores{run.playback.view.finished_at === null && ' yet'}</h2>
           <p class="lead">Each site scores each model beside the teacher, and beside a model of its photos alone.</p>
         </div>
       )}
@@ -55,9 +57,9 @@ function Scores({ run, result }: { run: OpenRun; result: SideBySideResult }): JS
   const isOwnAhead = pooled.some(({ measure, own, shared }) => measure === 'accuracy' && own > shared);
   return (
     <>
-      <h2>The model of round {round}</h2>
+      <h2>Scores of model {round}</h2>
       {pooled.map((pool) => (
-        <Pool key={pool.measure} pool={pool} />
+        <Pool key={pool.measure} pool={pool} sites={run.playback.view.real_users.size} />
       ))}
       <div class="remarks">
         {pooled.length === 0 && <p class="lead">{whyNotPooled(run, round)}</p>}
@@ -80,15 +82,23 @@ function whyNotPooled({ playback }: OpenRun, round: number): string {
   return 'The scores of all sites together appear when each has measured the model or is excused.';
 }
 
+/** Problems that only say that an owner was not there, or that the list of owners shows. */
+const USUAL_PROBLEMS = ['away', 'busy', 'undecided', 'declined', 'revoked', 'few_photos'];
+
+/** Return a line for each unusual reason why sites have not scored a model. */
 function withoutScores({ playback: { view } }: OpenRun, round: number): string[] {
-  return [...view.real_users.values()].flatMap(({ user, evaluations }) => {
-    const problem = problemOf(evaluations.get(round));
-    return problem ? `${user} has no scores: ${problem}.` : [];
-  });
+  const sitesByReason = new Map<string, string[]>();
+  for (const { user, evaluations } of view.real_users.values()) {
+    const evaluation = evaluations.get(round);
+    if (!evaluation?.problem || USUAL_PROBLEMS.includes(evaluation.problem)) continue;
+    const reason = problemOf(evaluation);
+    sitesByReason.set(reason, [...(sitesByReason.get(reason) ?? []), user]);
+  }
+  return [...sitesByReason].map(([reason, sites]) => `No scores from ${shortList(sites, NAMES_IN_A_LINE)}: ${reason}.`);
 }
 
-function Pool({ pool }: { pool: PooledSideBySide }): JSX.Element {
-  const label = `${basisText(pool)} at ${quantity(pool.users.length, 'sites')}`;
+function Pool({ pool, sites }: { pool: PooledSideBySide; sites: number }): JSX.Element {
+  const label = `${basisText(pool)} at ${pool.users.length} of ${quantity(sites, 'sites')}`;
   return (
     <div class="verdict" data-measure={pool.measure}>
       <div>

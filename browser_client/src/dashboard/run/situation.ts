@@ -5,11 +5,13 @@ import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
 import { absentHelpers } from '../../runs/privacy';
 import { isUndecided, problemOf } from '../../runs/real_users';
-import { currentRound, endedRound, isBetweenRounds, roundsDone, type RunView } from '../../runs/run_view';
+import { newestRound } from '../../runs/result';
+import { currentRound, roundsDone, type RunView } from '../../runs/run_view';
 import { secondsBetween } from '../../runs/timing';
 import type { Obstacle } from '../../schemas/generated/gateway';
 import { asSentence, capital, NAMES_IN_A_LINE, quantity, shortList } from '../format';
 import { isFault } from '../obstacles';
+import { modelSituation } from '../owners/models';
 import { modelName } from '../run_texts';
 import { approveCommand } from '../starting/site_commands';
 import { statusText } from './progress_text';
@@ -28,6 +30,7 @@ export interface Situation {
     | 'add-device'
     | 'start'
     | 'next-round'
+    | 'await-owners'
     | 'embed'
     | 'see-rounds'
     | 'see-sites'
@@ -46,6 +49,8 @@ export interface Presence {
   readonly devices: number | null;
   /** The state of each site's connection by its name, such as `connected` or `revoked`. Empty if they are unknown. */
   readonly sites: ReadonlyMap<string, string>;
+  /** The sites whose sums are in the newest model, if they label their own photos. */
+  readonly inModel?: readonly string[];
   /** The gateway's diagnosis. It is empty for a recorded file and during a replay. */
   readonly obstacles: readonly Obstacle[];
 }
@@ -57,14 +62,15 @@ const SILENT_MS = 120_000;
 export function situationOf(view: RunView, presence: Presence, shortfall = ''): Situation {
   if (view.finished_at !== null) return ending(view, shortfall || shortfallOfTraining(view));
   const title = capital(statusText(view, currentRound(view)));
-  // A round that waits for its request has a button instead of a command.
-  const obstacles = presence.obstacles.filter(({ kind }) => kind !== 'start');
-  if (isBetweenRounds(view) && !obstacles.some(isFault)) return betweenRounds(view, title, obstacles);
+  // A round that waits for its request has a button instead of a command. Owners of photos are mostly away.
+  const expected = view.has.rounds_on_request ? ['start', 'site'] : ['start'];
+  const obstacles = presence.obstacles.filter(({ kind }) => !expected.includes(kind));
   if (obstacles.length > 0) return obstructed(obstacles, title);
   // While the server still labels the examples, a missing helper delays nothing.
   if (absentHelpers(view).length > 0 && view.status !== 'labelling') {
     return { tone: 'waiting', title, text: 'Secure aggregation needs all of its helpers.', step: 'see-helpers' };
   }
+  if (view.has.rounds_on_request && view.rounds.size > 0) return modelSituation(view, presence.sites, presence.inModel);
   if (view.status === 'waiting') {
     const later = view.has.rounds_on_request ? '' : ' Later rounds follow by themselves.';
     return { tone: 'waiting', title, text: `The run is ready.${later}`, step: 'start' };
@@ -82,16 +88,6 @@ export function situationOf(view: RunView, presence: Presence, shortfall = ''): 
     return { tone: 'waiting', title: 'Pages do not get the newest model', text, step: 'see-rounds' };
   }
   return waitForSites(view, presence, title) ?? { tone: 'working', title, text: outlook(view, presence) };
-}
-
-/** Offer the next round of a run whose rounds come on request. Sites may still owe the scores of the newest model. */
-function betweenRounds(view: RunView, title: string, obstacles: readonly Obstacle[]): Situation {
-  const round = view.rounds.get(endedRound(view))!;
-  if (round.isDropped) return { tone: 'waiting', title, text: asSentence(round.ended), step: 'next-round' };
-  const text =
-    'Each site gets this model. The owners can correct labels on the page that their site’s log names. ' +
-    'You cannot see whether they have, so ask them before you start the next round.';
-  return { tone: 'done', title, text, obstacles, step: 'next-round' };
 }
 
 /** Say which sites hold the run up, if any. Every study begins with a wait for approvals, so that is no trouble. */
@@ -157,8 +153,6 @@ function awaitsFirstDevice(view: RunView, { devices }: Presence): boolean {
  * waits for a `withdrawn` site.
  */
 function siteTroubles(view: RunView, { sites }: Presence): string[] {
-  const withGroups = [...view.real_users.values()].filter(({ joined }) => joined?.problem !== 'few_photos');
-  const lacksPhotos = withGroups.length < (currentRound(view)?.quorum || 1);
   return [...view.real_users.values()].flatMap(({ user, joined, withdrawn }) => {
     const connection = sites.get(user) ?? 'connected';
     if (withdrawn) return [];
@@ -166,7 +160,6 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
     if (connection !== 'connected') return `${user} is ${connection}`;
     if (joined === null) return `${user} has not joined`;
     if (joined.problem === 'undecided') return [];
-    if (joined.problem === 'few_photos') return lacksPhotos ? `${user} has too few photos` : [];
     if (joined.problem === 'declined') return `${user} has refused the study`;
     if (joined.problem === 'inexact' && view.has.study) return `${user} waits for its operator`;
     if (joined.problem === 'inexact') return `${user} has small cells or doubtful values`;
@@ -185,8 +178,6 @@ function outlook(view: RunView, { now, sites }: Presence): string {
   if (now - Date.parse(view.last_at!) > SILENT_MS) {
     return `The last event was ${ago(view.last_at!)}. To see what the run waits for: fedbus watch ${view.run}`;
   }
-  if (view.has.rounds_on_request)
-    return 'Each site reads its photos once, which can take minutes. Later rounds are quick.';
   // The number of a fit's rounds is not known in advance.
   if (view.has.study) return 'The report appears here when all analyses have ended, usually within twelve rounds.';
   if (view.has.coefficients) return 'The report appears here when the model has converged, usually within ten rounds.';
@@ -215,6 +206,10 @@ function ending(view: RunView, shortfall: string): Situation {
   // A cancelled run leaves a usable model only if each round's model is a result, and not just a solver's iteration.
   const hasModel = done > 0 && !view.has.study && (view.status === 'completed' || view.has.interim_models);
   const step = hasModel ? 'download' : 'try-again';
+  // Such a run has no other regular end.
+  if (view.status === 'cancelled' && view.has.rounds_on_request && hasModel) {
+    return { tone: 'done', title: `The run has ended with model ${newestRound(view)}`, text: view.reason, step };
+  }
   if (view.status === 'cancelled') {
     return { tone: 'stopped', title: `The run was cancelled ${after}`, text: view.reason, step };
   }

@@ -10,7 +10,7 @@ import { isFault } from '../obstacles';
 import { ModelDownload } from '../parts/downloads';
 import { Chip, ExternalText, Link, Problem } from '../parts/elements';
 import { Heading } from '../parts/heading';
-import { ManageRun } from '../parts/manage_run';
+import { EndRun, ManageRun } from '../parts/manage_run';
 import { MaskedChip } from '../parts/privacy';
 import { Remedy } from '../parts/remedy';
 import { ReplayButton } from '../parts/scrubber';
@@ -19,7 +19,8 @@ import { useCommands } from './command';
 import { type Situation, situationOf } from './situation';
 import { TryLink } from './try_link';
 
-export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
+/** `children` stand between the heading and the status. */
+export function RunStatus({ run, children }: { run: OpenRun; children?: ComponentChildren }): JSX.Element {
   const dashboard = useModel();
   const name = useRunName();
   const { view, isLive } = run.playback;
@@ -29,6 +30,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
     now: isNow ? dashboard.now() : Date.parse(view.last_at!),
     devices: isNow ? (dashboard.clients?.length ?? null) : null,
     sites: useConnections(run),
+    inModel: view.has.rounds_on_request ? sitesInModel(run) : [],
     obstacles: isNow ? dashboard.obstaclesOf(view.run) : [],
   };
   const shortfall = shortfallOf(comparisonOf(run.playback));
@@ -42,6 +44,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   return (
     <>
       <RunHeading run={run} status={obstacles.some(isFault) ? 'held up' : status} isPoor={tone === 'poor'} />
+      {children}
       <section class="card run-status" id="run-status" aria-label="Status" data-state={tone}>
         <div id={view.finished_at === null ? undefined : 'ended'}>
           <h2>{title}</h2>
@@ -75,6 +78,9 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
     </>
   );
 }
+
+const sitesInModel = ({ playback }: OpenRun): readonly string[] =>
+  playback.latestData('fedbus.model.published')?.head?.sites ?? [];
 
 /** Show the run's name, its chips and its menu. */
 function RunHeading({ run, status, isPoor }: { run: OpenRun; status: string; isPoor: boolean }): JSX.Element {
@@ -118,15 +124,9 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
       );
     case 'start':
       return <StartButton run={run} round={1} label="Start now" />;
-    case 'next-round': {
-      const round = endedRound(view) + 1;
-      return (
-        <>
-          <StartButton key={round} run={run} round={round} label={`Start round ${round}`} />
-          {roundsDone(view) > 0 && <ModelDownload run={run} />}
-        </>
-      );
-    }
+    case 'next-round':
+    case 'await-owners':
+      return <ModelTools run={run} offersNext={step === 'next-round'} />;
     case 'embed':
       return dashboard.may('administration') && <Jump to="embed">Get the code</Jump>;
     case 'see-rounds':
@@ -149,8 +149,25 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
   }
 }
 
+/** The buttons of an open run with unlabelled photos. All stay in their places while models come and go. */
+function ModelTools({ run, offersNext }: { run: OpenRun; offersNext: boolean }): JSX.Element {
+  const { view } = run.playback;
+  const { isAllowed } = useCommands(run);
+  const round = endedRound(view) + 1;
+  const hasModel = roundsDone(view) > 0;
+  const showsNext = offersNext || (hasModel && isAllowed);
+  return (
+    <>
+      {showsNext && <StartButton key={round} run={run} round={round} label="Make the next model" isOff={!offersNext} />}
+      {hasModel && <ModelDownload run={run} />}
+      <EndRun run={run} />
+    </>
+  );
+}
+
 /** The request names its round, so that a second click does not start another. */
-function StartButton({ run, round, label }: { run: OpenRun; round: number; label: string }): JSX.Element {
+function StartButton(props: { run: OpenRun; round: number; label: string; isOff?: boolean }): JSX.Element {
+  const { run, round, label, isOff = false } = props;
   const { isAllowed, isBusy, response, send } = useCommands(run);
   if (!isAllowed) return <code>fedbus round start {run.playback.run}</code>;
   // A round can end between the clicks of a double click, so that the second one meets the next round's button.
@@ -159,7 +176,7 @@ function StartButton({ run, round, label }: { run: OpenRun; round: number; label
   };
   return (
     <>
-      <button type="button" disabled={isBusy} onClick={start}>
+      <button type="button" disabled={isBusy || isOff} onClick={start}>
         {label}
       </button>
       {response?.isError && <Problem>{response.text}</Problem>}

@@ -4,36 +4,64 @@
  */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
-import { literal, record, text } from '../../schemas/checks';
+import { type Checked, literal, record, text } from '../../schemas/checks';
 import { WITHHELD } from '../../schemas/generated/events';
 import type { SiteState } from '../../schemas/generated/gateway';
 import { useModel } from '../context';
 import { CopyBlock } from '../embed/copy_block';
+import { SITE_NAME } from '../owners/names';
 import { Chip, Link } from '../parts/elements';
 import { Heading } from '../parts/heading';
 import { useDraft } from './drafts';
 import { Field, Options } from './fields';
 import { PhotoSitesForm } from './photo_sites_form';
-import { approveCommand, inviteCommand, startCommands, WITH_CLASSES } from './site_commands';
+import { approveCommand, inviteCommand, isThisMachine, startCommands, WITH_CLASSES } from './site_commands';
 import { stateAt, Step } from './steps';
 
 const Form = record({ names: text(), data: literal('table', 'texts', 'photos', 'unlabelled'), column: text() });
 const EXAMPLE_SITES = 'lyon oslo bern';
-const SITE_NAME = /^[A-Za-z0-9][\w-]{0,39}$/;
-const THIS_MACHINE = /^(localhost|127(\.\d+){3}|\[::1\])$/;
 const DATA = {
   table: { title: 'Tables', about: 'With the same columns' },
   texts: { title: 'English texts', about: 'Each with its class' },
   photos: { title: 'Labelled photos', about: 'A folder for each class' },
-  unlabelled: { title: 'Unlabelled photos', about: 'You name the classes' },
+  unlabelled: { title: 'Unlabelled photos', about: 'Owners need only a browser' },
 };
 
-/** Show the four steps. `gateway` is the URL at which the sites will connect. */
+/** Ask what the sites have, and show the way to their run. `gateway` is the URL at which the sites will connect. */
 export function AtSites({ gateway }: { gateway: string }): JSX.Element {
   const { sites, api, me } = useModel();
   const [form, setForm] = useDraft('site-form', Form, { names: '', data: 'table', column: '' });
   const invited = sites.filter(({ state }) => state !== 'revoked');
-  const connected = sites.filter(({ state }) => state === 'connected').map(({ site }) => site);
+  const needsNoTerminal = form.data === 'unlabelled' && api !== null && me?.steers !== false;
+  return (
+    <div class="one-column">
+      <Heading title="Train at sites" />
+      <div class="card">
+        <Options
+          label="The sites have"
+          options={DATA}
+          chosen={form.data}
+          onChoose={(data) => setForm({ ...form, data })}
+        />
+      </div>
+      {needsNoTerminal ? (
+        <PhotoSitesForm api={api} invited={invited} />
+      ) : (
+        <Steps gateway={gateway} invited={invited} form={form} setForm={setForm} />
+      )}
+    </div>
+  );
+}
+
+/** Show the four steps with their commands. */
+function Steps(props: {
+  gateway: string;
+  invited: readonly SiteState[];
+  form: Checked<typeof Form>;
+  setForm: (form: Checked<typeof Form>) => void;
+}): JSX.Element {
+  const { gateway, invited, form, setForm } = props;
+  const connected = invited.filter(({ state }) => state === 'connected').map(({ site }) => site);
   const chosen = invited.filter(({ site }) => connected.length === 0 || connected.includes(site));
   const hasBudget = chosen.some(({ budget }) => budget !== null);
   const isUnlabelled = form.data === 'unlabelled';
@@ -44,67 +72,53 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
   else if (connected.length === 0) currentStep = 2;
   else if (started.length === 0) currentStep = 3;
   return (
-    <div class="one-column">
-      <Heading title="Train at sites" />
-      <ol class="card stepper">
-        <Step title="Invite the sites" state={stateAt(1, currentStep)}>
-          <Options
-            label="The sites have"
-            options={DATA}
-            chosen={form.data}
-            onChoose={(data) => setForm({ ...form, data })}
+    <ol class="card stepper">
+      <Step title="Invite the sites" state={stateAt(1, currentStep)}>
+        <Invite
+          gateway={gateway}
+          names={form.names}
+          hasPhotos={hasPhotos}
+          onChange={(names) => setForm({ ...form, names })}
+        />
+      </Step>
+      <Step title="Each site joins" state={stateAt(2, currentStep)}>
+        <p class="lead">
+          Send each site the <code>fedbus site join</code> command that the invitation prints. It runs that beside its
+          data, and leaves it running.{' '}
+          {!isUnlabelled && (
+            <>
+              It sends the summary of its data after its own <code>fedbus site approve @summary</code>
+            </>
+          )}
+        </p>
+        <Joined sites={invited} needsSummaries={!isUnlabelled} />
+      </Step>
+      <Step title="Start the run" state={stateAt(3, currentStep)}>
+        {form.data === 'table' && (
+          <Field
+            name="column"
+            label="Column to predict"
+            help="If empty: the column label, class, target or y."
+            value={form.column}
+            problem=""
+            onChange={(column) => setForm({ ...form, column })}
           />
-          <Invite
-            gateway={gateway}
-            names={form.names}
-            hasPhotos={hasPhotos}
-            onChange={(names) => setForm({ ...form, names })}
-          />
-        </Step>
-        <Step title="Each site joins" state={stateAt(2, currentStep)}>
-          <p class="lead">
-            Send each site the <code>fedbus site join</code> command that the invitation prints. It runs that beside its
-            data, and leaves it running.{' '}
-            {!isUnlabelled && (
-              <>
-                It sends the summary of its data after its own <code>fedbus site approve @summary</code>
-              </>
-            )}
+        )}
+        {form.data !== 'unlabelled' && (
+          <Commands text={startCommands(connected, form.data, form.column.trim(), hasBudget)} hasBudget={hasBudget} />
+        )}
+        {isUnlabelled && <Commands text={WITH_CLASSES} hasBudget={false} />}
+      </Step>
+      <Step title="Follow it" state={stateAt(4, currentStep)}>
+        {started.length === 0 && <p class="lead">The run appears here as soon as it has started.</p>}
+        {started.map((run) => (
+          <p key={run}>
+            <Link to={{ view: 'run', run }}>{run}</Link> has started. Each site joins it after its own{' '}
+            <code>{approveCommand(run)}</code>
           </p>
-          <Joined sites={invited} needsSummaries={!isUnlabelled} />
-        </Step>
-        <Step title="Start the run" state={stateAt(3, currentStep)}>
-          {form.data === 'table' && (
-            <Field
-              name="column"
-              label="Column to predict"
-              help="If empty: the column label, class, target or y."
-              value={form.column}
-              problem=""
-              onChange={(column) => setForm({ ...form, column })}
-            />
-          )}
-          {form.data !== 'unlabelled' && (
-            <Commands text={startCommands(connected, form.data, form.column.trim(), hasBudget)} hasBudget={hasBudget} />
-          )}
-          {isUnlabelled &&
-            (api && me?.steers !== false ? (
-              <PhotoSitesForm api={api} invited={invited} />
-            ) : (
-              <Commands text={WITH_CLASSES} hasBudget={false} />
-            ))}
-        </Step>
-        <Step title="Follow it" state={stateAt(4, currentStep)}>
-          {started.length === 0 && <p class="lead">The run appears here as soon as it has started.</p>}
-          {started.map((run) => (
-            <p key={run}>
-              <Link to={{ view: 'run', run }}>{run}</Link> has started. Each site joins it after its own{' '}
-              <code>{approveCommand(run)}</code>
-            </p>
-          ))}
-        </Step>
-      </ol>
-    </div>
+        ))}
+      </Step>
+    </ol>
   );
 }
 
@@ -161,7 +175,7 @@ function Invite(props: {
       {wrong === undefined && (
         <CopyBlock id="invite-command" label="command" text={inviteCommand(gateway, sites, hasPhotos)} />
       )}
-      {THIS_MACHINE.test(hostname) && (
+      {isThisMachine(hostname) && (
         <p class="caution">
           Only this machine can reach {host}. For other machines, put in the server's public https address.
         </p>

@@ -14,6 +14,8 @@ type SiteData = keyof typeof MODELS;
 /** Return a text as one word of a POSIX shell. */
 const quoted = (text: string): string => (/^[\w.,:/-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
 
+export const isThisMachine = (hostname: string): boolean => /^((.+\.)?localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
+
 export function inviteCommand(gateway: string, sites: readonly string[], hasPhotos: boolean): string {
   const words = [...sites.map(quoted), ...(hasPhotos ? ['--photos'] : [])];
   return `FEDBUS_GATEWAY_URL=${quoted(gateway.replace(/\/$/, ''))} fedbus site invite ${words.join(' ')}`;

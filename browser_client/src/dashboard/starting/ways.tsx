@@ -22,7 +22,7 @@ const WAYS = [
     way: 'sites',
     title: 'Train at sites',
     about: 'Hospitals, banks or labs train one model together, and each keeps its data.',
-    needs: 'Needs a terminal at each site',
+    needs: 'Needs a terminal at each site, or for photos a browser',
     icon: 'M9 3h6v6H9zM3 15h6v6H3zM15 15h6v6h-6zM12 9v3M6 15v-3h12v3',
   },
 ] as const;
