@@ -186,7 +186,7 @@ platforms: $(VENV)/bin/uv  ## Resolve the dependencies for every platform that f
 	@sh .ci/platforms.sh
 
 clean:          ## Remove the environment and the built page. Your runs stay.
-	rm -rf $(VENV) $(PAGE)/node_modules $(PAGE)/dist
+	rm -rf $(VENV) $(PAGE)/node_modules $(PAGE)/dist $(PAGE)/python/build
 
 $(VENV)/bin/python:
 	@python=$$(sh .ci/needs.sh python) && $(STEP) "Creating $(VENV)" "$$python" -m venv $(VENV)

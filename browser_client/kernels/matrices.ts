@@ -1,8 +1,8 @@
 /**
- * Linear algebra on the memory of Pyodide, whose numpy has no BLAS. `fedbus/tools/sites/tab/simd_matrices.py` calls it.
+ * Linear algebra for numpy in Pyodide, which has no BLAS. `fedbus/tools/sites/tab/simd_matrices.py` calls it.
  *
  * The memory belongs to Python, so nothing here may allocate or have static data. Matrices are stored row by row without
- * gaps. There is no relaxed SIMD, so that all browsers can run this, and all processors give the same bits.
+ * gaps. Without relaxed SIMD, all browsers can run this, and all processors give the same bits.
  */
 
 /** So many rows of the right matrix stay in the processor's cache while all rows of the left one pass. */

@@ -1,4 +1,4 @@
-"""Pack the standard library and the wheels for a tab. This runs in Pyodide, whose bytecode it writes.
+"""Pack the standard library and the wheels for a tab. This runs in Pyodide, so the bytecode fits it.
 
 A tab that had to compile these modules would need several seconds more for each start.
 """

@@ -55,6 +55,13 @@ def test_the_dashboard_and_the_wheel_have_the_licence_of_each_dependency(page: P
     assert lacking(declared, *dependencies, *INDIRECT) == set(), "run `make generate`"
 
 
+def test_the_wheel_declares_the_packages_of_python_in_a_tab(declared: str) -> None:
+    pinned = re.findall(r"^(\S+)==(\S+)", (CLIENT / "python" / "requirements.txt").read_text(), re.MULTILINE)
+    titles = [f"## {name.replace('-', '_')} {version} (wheel)" for name, version in pinned]
+    assert titles
+    assert [title for title in titles if title not in declared] == [], "run `make generate`"
+
+
 @pytest.mark.parametrize("file", [NOTICES, f"package/{NOTICES}", "viewer.html", "kept.html"])
 def test_the_wheel_declares_all_that_the_bundler_has_found(page: Path, declared: str, file: str) -> None:
     titles = re.findall(r"^## \S+ \d\S+ \(.+\)$", (page / file).read_text(), re.MULTILINE)
