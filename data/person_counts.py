@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.tables.spellings import words_of
 from fedbus.data.wording import number_of
 
 Indices = NDArray[np.int64]
@@ -18,6 +20,9 @@ Selection = NDArray[Any] | slice
 """Some rows: a mask, their indices, or a slice."""
 UNKNOWN = -1
 """The index of the person of a row without an id."""
+LEAST_FILLED = 0.25
+"""A column that is filled in fewer rows names only some of the persons, such as donors."""
+_PERSON_WITH_NUMBER = re.compile(r"(pat(ient)?|pt|p|sub(j|ject)?|s|participant|person|user|speaker|writer) ?\d.*")
 _HARMLESS_SHARE = 0.01
 """Share of further rows that cannot change a standard error by more than half a percent."""
 
@@ -126,6 +131,25 @@ class Persons:
 
 EACH_ROW = Persons()
 """The persons of data with one row for each, or without a column of persons."""
+
+
+def persons_of_codes(codes: Indices, column: str) -> Persons:
+    """Return the persons of rows that have a number from 0 for each id, or `UNKNOWN`. At least one has an id."""
+    is_known = codes != UNKNOWN
+    rows_of_each = np.bincount(codes[is_known])
+    if rows_of_each.max() == 1:
+        return EACH_ROW
+    filled = float(is_known.mean())
+    if filled < LEAST_FILLED:
+        own_indices = len(rows_of_each) + np.arange(len(is_known))
+        return Persons(np.where(is_known, codes, own_indices), column, int(rows_of_each.max()))
+    # Each person lacks the id in about the same share of rows.
+    return Persons(codes, column, math.ceil(rows_of_each.max() / filled))
+
+
+def are_named_like_persons(users: Collection[Any]) -> bool:
+    """Return whether there are users, and all have names such as `patient_3` or `S07`, unlike `clinic_3`."""
+    return len(users) > 0 and all(_PERSON_WITH_NUMBER.fullmatch(words_of(str(name))) for name in users)
 
 
 def joined_persons(parts: Sequence[Persons]) -> Persons:

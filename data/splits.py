@@ -20,13 +20,12 @@ from fedbus.data.example_groups import Groups, Related, sizes_of
 from fedbus.data.halves import Mask, balanced, with_even_halves
 from fedbus.data.owner_groups import TINY_CLASS_SIZE, Counts, Owner, choose_owners, counts_of, owners_of, total_of
 from fedbus.data.person_counts import EACH_ROW, Persons
+from fedbus.data.split_defaults import MIN_USERS
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, some_of
 
-MIN_USERS = 5
-"""Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
 SMALL_CLASS_SHARE = 0.2
 """A class is small if it has less than this fraction of the examples of the most frequent class."""
 _MANY_HELD_OUT = 100

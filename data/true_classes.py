@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from difflib import get_close_matches
 from itertools import takewhile, zip_longest
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from fedbus.data.class_names import FolderLookup
-from fedbus.data.dataset import DatasetManifest, ExampleEntry
-from fedbus.data.image_format import ImageFormat
+
+if TYPE_CHECKING:
+    from fedbus.data.dataset import DatasetManifest
 
 MISSPELT_SIMILARITY = 0.85
 """A folder this similar to a class differs by about one letter in seven."""
@@ -41,36 +42,35 @@ class FolderClasses(NamedTuple):
     others: list[str]
 
 
-def classes_of_folders(dataset: DatasetManifest, *, is_one_enough: bool = False) -> FolderClasses:
+def classes_of_folders(dataset: DatasetManifest) -> FolderClasses:
+    """Apply `classes_of_paths` to the photos of a dataset."""
+    photos = dataset.entries if dataset.image else ()
+    found = classes_of_paths([photo.source for photo in photos], dataset.classes, [photo.user for photo in photos])
+    labels = {photo.id: found.labels[photo.source] for photo in photos if photo.source in found.labels}
+    return found._replace(labels=labels)
+
+
+def classes_of_paths(
+    paths: Sequence[str], classes: Sequence[str], owners: Sequence[str | None] = (), *, is_one_enough: bool = False
+) -> FolderClasses:
     """Give each photo the class of its deepest folder that names one, as in ``Fruit/Apple/Granny-Smith/1.jpg``.
 
-    With ``is_one_enough``, no match is taken for chance.
+    The id of a photo is its path. With ``is_one_enough``, no match is taken for chance.
     """
-    lookup = FolderLookup(dataset.classes)
-    photos = dataset.entries if dataset.image else ()
+    lookup = FolderLookup(classes)
     labels = {}
     matching = set()
     others = set()
-    for photo, folders in zip(photos, _telling_folders(photos), strict=True):
+    for path, folders in zip(paths, _telling_folders(paths, owners), strict=True):
         deepest = next(filter(lookup.find, reversed(folders)), "")
-        classes = lookup.find(deepest)
-        if len(classes) == 1:
-            labels[photo.id] = classes[0]
+        named = lookup.find(deepest)
+        if len(named) == 1:
+            labels[path] = named[0]
             matching.add(deepest)
         else:
             others.add(folders[-1] if folders else NO_FOLDER)
-    are_classes = is_one_enough or _is_beyond_chance(len(set(labels.values())), len(others), len(dataset.classes))
+    are_classes = is_one_enough or _is_beyond_chance(len(set(labels.values())), len(others), len(classes))
     return FolderClasses(labels if are_classes else {}, sorted(matching), sorted(others))
-
-
-def listing_of(paths: Sequence[str], classes: Sequence[str], owners: Sequence[str | None] = ()) -> DatasetManifest:
-    """Return a manifest with only what `classes_of_folders` needs. The id of a photo is its path."""
-    entries = tuple(
-        ExampleEntry.model_construct(id=path, source=path, user=owner) for path, owner in zip_longest(paths, owners)
-    )
-    return DatasetManifest.model_construct(
-        name="", licence="", notice="", image=ImageFormat(size=1, channels=3), classes=tuple(classes), entries=entries
-    )
 
 
 def spelling_hint(
@@ -91,14 +91,14 @@ def has_true_classes(dataset: DatasetManifest) -> bool:
     return classes_of_folders(dataset).labels == {photo.id: photo.label for photo in dataset.entries}
 
 
-def _telling_folders(photos: Sequence[ExampleEntry]) -> list[list[str]]:
+def _telling_folders(files: Sequence[str], owners: Sequence[str | None]) -> list[list[str]]:
     """Return the folders of each photo from the top, without those around all photos and without that of its owner."""
-    paths = [photo.source.split("/")[:-1] for photo in photos]
+    paths = [file.split("/")[:-1] for file in files]
     names_by_level = map(set, zip(*paths, strict=False))
     shared = len(list(takewhile(lambda names: len(names) == 1, names_by_level)))
     folders = []
-    for photo, path in zip(photos, paths, strict=True):
-        folders.append([name for name in path[shared:] if name != photo.user])
+    for path, owner in zip_longest(paths, owners):
+        folders.append([name for name in path[shared:] if name != owner])
     return folders
 
 

@@ -8,6 +8,8 @@ from typing import Any
 
 OTHER_DATA = "docs/use/recipes.md"
 """Page of the manual on data that fedbus does not read or learn. Messages name it after "see"."""
+SHOWN_DIGEST = 12
+"""Characters of a digest in a message."""
 SHOWN_LENGTH = 40
 """Maximum characters of a cell in a message. A cell may have a whole text."""
 _FEW_NOTES = 3

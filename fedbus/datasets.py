@@ -23,7 +23,8 @@ from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.dataset import USERS
 from fedbus.data.findings import Finding
 from fedbus.data.preparing.in_memory import with_tables
-from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
+from fedbus.data.preparing.options import Preparation, options_of
+from fedbus.data.split_defaults import HELD_OUT_SHARE
 from fedbus.data.wording import some_of
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.run_control.data_summary import DataSummary, summarise

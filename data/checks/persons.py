@@ -19,7 +19,7 @@ from fedbus.data.checks.advice import finding
 from fedbus.data.checks.survey import MIN_PAIRS, Column, Numbers, Survey, typical_distance
 from fedbus.data.example_groups import groups_of_numbers, keep_their_label
 from fedbus.data.findings import Finding
-from fedbus.data.splits import MIN_USERS
+from fedbus.data.split_defaults import MIN_USERS
 from fedbus.data.tables.spellings import words_of
 from fedbus.data.tables.useless_columns import PERSON_COLUMN, is_id, may_be_id
 

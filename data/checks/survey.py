@@ -12,7 +12,8 @@ from numpy.typing import NDArray
 
 from fedbus.data.checks.amounts import are_amounts
 from fedbus.data.examples import Examples
-from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
+from fedbus.data.preparing.options import Preparation, SourceOptions
+from fedbus.data.split_defaults import HELD_OUT_SHARE
 from fedbus.data.tables.content import Content
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.series import series_of

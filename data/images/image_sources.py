@@ -6,12 +6,14 @@ import stat
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import IO
+from typing import IO, TYPE_CHECKING
 
 from fedbus.data.class_names import FolderLookup
-from fedbus.data.dataset import DatasetManifest
 from fedbus.data.errors import ImageFileError
-from fedbus.data.tables.origin import Origin
+
+if TYPE_CHECKING:
+    from fedbus.data.dataset import DatasetManifest
+    from fedbus.data.tables.origin import Origin
 
 
 @dataclass(frozen=True)

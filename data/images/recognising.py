@@ -11,7 +11,6 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from fedbus.data.errors import ImageFileError
-from fedbus.data.file_access import files_below
 
 USUAL_SUFFIXES = frozenset(
     {".avif", ".bmp", ".gif", ".heic", ".heif", ".jpeg", ".jpg", ".png", ".tif", ".tiff", ".webp"}
@@ -32,11 +31,6 @@ def image_suffixes() -> frozenset[str]:
 def has_image_suffix(name: str) -> bool:
     """Return whether a file's name has an image extension."""
     return os.path.splitext(name)[1].lower() in image_suffixes()
-
-
-def has_images(source: Path) -> bool:
-    """Return whether a path is a folder with an image in or below it, judging by file extensions."""
-    return source.is_dir() and any(has_image_suffix(file.path.name) for file in files_below(source))
 
 
 def is_image(file: Path) -> bool:

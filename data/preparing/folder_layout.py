@@ -15,7 +15,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from functools import cache, cached_property
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import NamedTuple
 
 from fedbus.data.class_names import FolderLookup
@@ -144,7 +144,7 @@ def is_unlabelled(name: str) -> bool:
     return _UNLABELLED_NAME.fullmatch(name) is not None
 
 
-def roles_for_classes(files: Sequence[Path], classes: Sequence[str]) -> Mapping[Folders, Roles]:
+def roles_for_classes(files: Sequence[PurePath], classes: Sequence[str]) -> Mapping[Folders, Roles]:
     """Return the roles of the files' folders if the classes are known, which needs no guess of a level.
 
     The class is that of the innermost folder that names one: Fruit/Apple/Pink-Lady has apples. Only folders with names

@@ -12,7 +12,8 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Groups, groups_of, in_groups_of, keep_their_label
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.related import label_keys, persons_in
-from fedbus.data.splits import MIN_USERS, ROW, Splitter
+from fedbus.data.split_defaults import MIN_USERS
+from fedbus.data.splits import ROW, Splitter
 from fedbus.data.tables.origin import Origin
 from fedbus.data.wording import number_of
 

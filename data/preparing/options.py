@@ -18,14 +18,13 @@ from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.errors import PreparationError
-from fedbus.data.splits import MIN_USERS, ROW, Split
+from fedbus.data.split_defaults import MIN_USERS
+from fedbus.data.splits import ROW, Split
 from fedbus.data.tables.label_spellings import LabelMarks
 from fedbus.data.tables.notation import Decimal
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import OTHER_DATA
 
-HELD_OUT_SHARE = 0.2
-"""Share of the examples that is held out for a run if neither an option nor the source has examples for evaluation."""
 DEFAULT_TOKENS = 64
 """Default length of a window of text, in tokens."""
 TEXT_OPTIONS = ("speaker", "tokenizer", "tokens", "stride", "encoding")

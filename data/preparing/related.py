@@ -27,7 +27,8 @@ from fedbus.data.images.image_sources import ImageSource, origin_of
 from fedbus.data.person_counts import EACH_ROW
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.panels import column_of_units, keys_of
-from fedbus.data.splits import MIN_USERS, FindPersons
+from fedbus.data.split_defaults import MIN_USERS
+from fedbus.data.splits import FindPersons
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import Column, DateColumn

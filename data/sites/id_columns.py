@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.checks.persons import MIN_GROUPS
-from fedbus.data.person_counts import UNKNOWN, has_many_repeats
+from fedbus.data.person_counts import LEAST_FILLED, UNKNOWN, has_many_repeats
 from fedbus.data.tables.marks import NO, NONE, YES
 from fedbus.data.tables.spellings import plain_label, words_of
 from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
@@ -26,8 +26,6 @@ MOST_KINDS = 4
 """So many numbers under such a header may still be kinds of patients, if their rows have both sexes."""
 MANY = 20
 """Fewer rows, or groups of them, can agree by chance."""
-LEAST_FILLED = 0.25
-"""A column that is filled in fewer rows names only some of the persons, such as donors."""
 _LONG_NUMBER = 7
 """From this many digits, an id is one number, which people divide as they like."""
 _MOST_RESPELT = 50_000

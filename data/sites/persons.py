@@ -20,10 +20,9 @@ from typing import Any
 import numpy as np
 
 from fedbus.data.checks.persons import MIN_GROUPS, Naming, naming_of
-from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
+from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons, are_named_like_persons, persons_of_codes
 from fedbus.data.sites.id_columns import (
     FEWEST_NUMBERS,
-    LEAST_FILLED,
     MANY,
     MOST_KINDS,
     PEEKED_CODES,
@@ -61,7 +60,6 @@ _HOUSEHOLD = re.compile(r"(household|hh|family|fam|litter)( ?(id|no|nr|num|numbe
 _CENTRE = re.compile(r"(cent(re|er)|site|hospital|clinic|study|trial|cohort|school)( ?(id|no|nr|num|number|code))?")
 _WITH_OTHER_MEANINGS = ("subject", "person")
 """Headers that can also have a few school subjects, or the number of a person within a household."""
-_PERSON_WITH_NUMBER = re.compile(r"(pat(ient)?|pt|p|sub(j|ject)?|s|participant|person|user|speaker|writer) ?\d.*")
 _SHORT_ID = re.compile(r"(?!(a|b|m|pa|ac|gr)id$)[a-z]{1,2} ?id")
 """Headers such as `RID`, `eid` and `PTID`, which do not say whose id they are. A few such words are English."""
 _ANIMAL = re.compile(r"(animal|calf|chick|cow|dog|horse|monkey|mouse|pig|rabbit|rat|sheep)( ?(id|no|nr))?")
@@ -88,7 +86,7 @@ def find_persons(tables: Sequence[Table]) -> Persons:
     rows = _Rows(tables)
     # The number of a patient decides, also if it does not recur. An `id` may number the visits.
     if column := rows.best_of(Naming.NUMBER, Naming.PERSON):
-        return _persons_of(column)
+        return persons_of_codes(column.codes, column.name)
     searches = (
         partial(rows.best_of, Naming.NAME, Naming.KEY, Naming.POSSIBLE),
         rows.with_personal_values,
@@ -96,7 +94,7 @@ def find_persons(tables: Sequence[Table]) -> Persons:
     )
     for search in searches:
         column = search()
-        if column and (persons := _persons_of(column)).recur:
+        if column and (persons := persons_of_codes(column.codes, column.name)).recur:
             return persons
     return EACH_ROW
 
@@ -120,25 +118,8 @@ def table_of_users(users: Sequence[str | None], column: str | None = None) -> Ta
 
 
 def header_of_users(names: Collection[Any], column: str | None) -> str:
-    """Return a header that names persons if these users are called like them, and else any `column` that they had.
-
-    So the users `patient_3` and `S07` are persons, but not `clinic_3`.
-    """
-    are_persons = len(names) > 0 and all(_PERSON_WITH_NUMBER.fullmatch(words_of(str(name))) for name in names)
-    return "person" if are_persons else column or ""
-
-
-def _persons_of(column: CodedColumn) -> Persons:
-    is_known = column.codes != UNKNOWN
-    rows_of_each = np.bincount(column.codes[is_known])
-    if rows_of_each.max() == 1:
-        return EACH_ROW
-    filled = float(is_known.mean())
-    if filled < LEAST_FILLED:
-        own_indices = len(rows_of_each) + np.arange(len(is_known))
-        return Persons(np.where(is_known, column.codes, own_indices), column.name, int(rows_of_each.max()))
-    # Each person lacks the id in about the same share of rows.
-    return Persons(column.codes, column.name, math.ceil(rows_of_each.max() / filled))
+    """Return a header that names persons if these users are called like them, and else any `column` that they had."""
+    return "person" if are_named_like_persons(names) else column or ""
 
 
 class _Rows:

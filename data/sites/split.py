@@ -26,10 +26,10 @@ from fedbus.data.example_groups import (
 )
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.person_counts import UNKNOWN, Persons
-from fedbus.data.preparing.options import HELD_OUT_SHARE
 from fedbus.data.preparing.text_windows import hold_out_ends
 from fedbus.data.sites.content_keys import Keys, text_keys
 from fedbus.data.sites.split_rule import Split
+from fedbus.data.split_defaults import HELD_OUT_SHARE
 
 Rows = NDArray[np.int64]
 FIFTH = 5

@@ -19,11 +19,10 @@ from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, Conflict, RunConfig, TrainingSpec
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
+from fedbus.class_sums.linear_head import MAX_FEATURES, linear_head_of
 from fedbus.class_sums.taught import TaughtSums
 
 OPTION = f"`strategy={CLASS_SUMS}`"
-MAX_FEATURES = 2_560
-"""Most inputs of a head. The time to solve it grows with their third power. BERT-base has 2,304."""
 MAX_STANDING_SUMS = 200_000_000
 """Most values in the latest updates of all sites, which the aggregator reads for each model. They take 1.6 GB."""
 ROUNDS_ON_REQUEST = 2_000
@@ -112,17 +111,6 @@ def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
     is_like_sites = config.users <= _MOST_LIKE_SITES and (has_many_examples or weighs_labels(config))
     with_gram = bool(config.sites) or (is_like_sites and not config.visitors)
     return shape.sums(with_gram=with_gram)
-
-
-def linear_head_of(manifest: ArtifactManifest) -> HeadShape | None:
-    """Return the shape of a model's head, or None if it trains anything else than one linear layer for classes."""
-    classes = len(manifest.model.classes)
-    # ``features`` is the shape of what the frozen layers return for one example. A linear head needs a flat vector.
-    features = manifest.step.features if manifest.step else ()
-    weights, *biases = (tensor.shape for tensor in manifest.trainable)
-    has_one_matrix = len(features) == 1 and weights == (classes, *features)
-    has_at_most_one_bias = biases in ([], [(classes,)])
-    return HeadShape(classes, features[0]) if has_one_matrix and has_at_most_one_bias else None
 
 
 def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from fedbus.agents.core.labels.caption_teacher import CaptionTeacher, InvalidTeacherError
+from fedbus.agents.core.labels.teacher_file import read_teacher, teacher_bytes
 from fedbus.agents.core.learning.algebra import SingularError
 from fedbus.agents.core.learning.class_sums import HeadShape, ImpossibleSumsError
 from fedbus.agents.core.learning.encodings import Buffer
@@ -37,14 +38,14 @@ class TaughtState:
 
     def to_bytes(self) -> bytes:
         """Return a line of JSON with the classes in the order of the head's rows, and then the teacher."""
-        return json.dumps(self.classes).encode() + b"\n" + self.teacher.to_bytes()
+        return json.dumps(self.classes).encode() + b"\n" + teacher_bytes(self.teacher)
 
     @classmethod
     def read(cls, data: bytes) -> TaughtState:
         """Return the state that ``to_bytes`` has written. Raise ObjectCorruptError for other bytes."""
         classes, _, teacher = data.partition(b"\n")
         try:
-            state = cls(tuple(json.loads(classes)), CaptionTeacher.read(teacher))
+            state = cls(tuple(json.loads(classes)), read_teacher(teacher))
             state.teacher.check_fit(state.classes, state.teacher.width)
         except (InvalidTeacherError, TypeError, ValueError) as error:
             raise ObjectCorruptError(f"the server state has no teacher: {error}") from None

@@ -15,7 +15,7 @@ from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dat
 from fedbus.data.image_format import ImageFormat
 from fedbus.tools.review.from_run import fill_list
 from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.store import ListedRun
+from fedbus.tools.review.listing import ListedRun
 from fedbus.tools.run_control.run_labels import LabelledPhoto
 
 CLASSES = ("apple", "pear", "leek")

@@ -7,14 +7,13 @@ gets no class, or the class for everything else if there is one. ``python -m ben
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any, Self
 
 import numpy as np
 from numpy.typing import NDArray
 from pydantic import Field, ValidationError, model_validator
-from safetensors.numpy import load, save
 
 from fedbus.agents.core.learning.class_sums import lengths_of, unit_rows
 from fedbus.agents.core.schemas.class_sums import MAX_LISTED_CLASSES
@@ -22,7 +21,6 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.formats import StoredFormat
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen
-from fedbus.data.user_dataset import TENSOR_ERRORS
 
 NONE_LOGITS = ((-10.5, -9.0), (-7.5, -6.0), (-6.0, -6.0), (-4.0, -4.0))
 """Points of the curve from the logit of the best broad caption to that of "none of them", for a SigLIP.
@@ -31,6 +29,7 @@ A photo's own class gets about -1, or -5 if it is as vague as "metal". Unrelated
 broad caption fits, so the best one only shows how well any text fits the photo. A class then has to lead it by 1.5."""
 MAX_TEACHER_BYTES = 16 << 20
 """Largest serialised teacher. It suffices for 1,000 classes with the widest encoder."""
+NO_TEACHER = "the teacher is not a safetensors object with captions and settings"
 _FORMAT = StoredFormat("the teacher", 1)
 _LARGEST_LOGIT = 200
 """Limit of the scale, the bias and the curve, within which no odds overflow. A SigLIP's scale is about 115."""
@@ -45,6 +44,12 @@ class InvalidTeacherError(FedbusError):
     """
 
     code = "invalid_teacher"
+
+
+def check_teacher_size(size: int) -> None:
+    """Raise InvalidTeacherError if a teacher must not have this many bytes."""
+    if size > MAX_TEACHER_BYTES:
+        raise InvalidTeacherError(f"the teacher has more than {MAX_TEACHER_BYTES >> 20} MB")
 
 
 class _Settings(Frozen):
@@ -88,25 +93,23 @@ class CaptionTeacher:
     min_probability: float = 0.0
 
     @classmethod
-    def read(cls, data: bytes) -> CaptionTeacher:
-        """Return the teacher that ``to_bytes`` has written. The bytes need not be trusted.
+    def of_tensors(cls, tensors: Mapping[str, NDArray[Any]]) -> CaptionTeacher:
+        """Return the teacher with these ``tensors``. They need not be trusted.
 
         Raises:
             InvalidTeacherError: they are not a valid teacher.
             LaterFormatError: a later version has written them.
         """
-        if len(data) > MAX_TEACHER_BYTES:
-            raise InvalidTeacherError(f"the teacher has more than {MAX_TEACHER_BYTES >> 20} MB")
+        check_teacher_size(sum(tensor.nbytes for tensor in tensors.values()))
         try:
-            tensors = load(data)
             text = tensors["settings"].tobytes()
             _FORMAT.refuse_later_json(text, "of the run")
             settings = _Settings.model_validate_json(text).model_dump(exclude={"version"})
             teacher = cls(captions=tensors["captions"], broad_captions=tensors["broad_captions"], **settings)
         except ValidationError as error:
             raise InvalidTeacherError(f"the teacher has invalid settings: {describe_error(error)}") from None
-        except TENSOR_ERRORS:
-            raise InvalidTeacherError("the teacher is not a safetensors object with captions and settings") from None
+        except KeyError:
+            raise InvalidTeacherError(NO_TEACHER) from None
         teacher._check_captions()
         return teacher
 
@@ -122,8 +125,8 @@ class CaptionTeacher:
         if not (abs(lengths_of(np.concatenate(matrices, dtype=np.float64)) - 1) < _LENGTH_TOLERANCE).all():
             raise InvalidTeacherError("a caption of the teacher does not have length 1")
 
-    def to_bytes(self) -> bytes:
-        """Return a safetensors object with ``captions``, ``broad_captions``, and ``settings``: JSON in UTF-8."""
+    def tensors(self) -> dict[str, NDArray[Any]]:
+        """Return ``captions``, ``broad_captions``, and ``settings``: JSON in UTF-8."""
         settings = _Settings(
             classes=self.classes,
             scale=self.scale,
@@ -131,13 +134,11 @@ class CaptionTeacher:
             none_logits=self.none_logits,
             min_probability=self.min_probability,
         )
-        tensors: dict[str, NDArray[Any]] = {
+        return {
             "captions": np.ascontiguousarray(self.captions, np.float32),
             "broad_captions": np.ascontiguousarray(self.broad_captions, np.float32),
             "settings": np.frombuffer(settings.model_dump_json().encode(), np.uint8),
         }
-        data: bytes = save(tensors)
-        return data
 
     @property
     def width(self) -> int:

@@ -28,9 +28,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from rapidfuzz import fuzz, process
-from rapidfuzz.distance import OSA
-
 from fedbus.agents.core.labels.plurals import PLURAL_ONLY, plurals_of_word
 from fedbus.data.class_names import as_given, make_unique
 
@@ -156,6 +153,10 @@ class LabelMatcher:
 
     def _similar(self, key: str) -> list[int]:
         """Return the classes with a synonym of similar spelling, best first."""
+        # Imported here, because a site in a browser lacks the package. Its teacher gives only exact names.
+        from rapidfuzz import process
+        from rapidfuzz.distance import OSA
+
         # The default threshold excludes short words: one letter turns them into others ("eagle", "beagle").
         similar = process.extract(
             _sorted_words(key),
@@ -174,6 +175,8 @@ class LabelMatcher:
         """Return the classes to suggest for a rejected raw label, best first. Sharing some words is enough."""
         if not key:
             return ()
+        from rapidfuzz import fuzz, process
+
         similar = process.extract(
             key,
             self._by_spelling.keys(),

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import numpy as np
 
 from fedbus.agents.core.learning.local_method import corrects_steps
-from fedbus.agents.core.rounds.intents import PlanRound
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.values import Ref
+
+if TYPE_CHECKING:
+    from fedbus.agents.core.rounds.intents import PlanRound
 
 MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
 """The smallest normal float32: clients compute in float32, where a smaller learning rate could become 0."""

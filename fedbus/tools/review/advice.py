@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Mapping
 
 import numpy as np
@@ -11,8 +10,8 @@ from fedbus.agents.core.labels.similarity import Indices
 from fedbus.agents.core.labels.teaching import NO_CLASS, Lesson, Teaching
 from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.data.class_names import ClassLookup
-from fedbus.tools.review.messages import Advice
-from fedbus.tools.review.store import Correction, Store
+from fedbus.tools.review.listing import NO_CORRECTION, Correction, Entry, Listing
+from fedbus.tools.review.messages import Advice, ListedPhoto, Review
 
 LAST_LABELS = 5
 """The changes by so many labels are counted. A single label often changes nothing, although the next one does."""
@@ -24,21 +23,20 @@ _Labels = dict[int, int]
 
 
 class Adviser:
-    """All about a listed run that does not depend on corrections. Get it from ``adviser_of``.
+    """All about a listed run that does not depend on corrections. ``adviser_of`` keeps that of a stored list.
 
     Attributes:
         tests: the test photos. They have no part in the advice.
         runners_up: for each entry, the labeller's next classes, the likeliest first.
     """
 
-    def __init__(self, store: Store) -> None:
-        self.listing = store.listing()
-        self.run = store.run()
-        self.entries = store.entries()
-        self.tests = store.tests()
+    def __init__(self, listing: Listing) -> None:
+        self.listing = listing.digest
+        self.run = listing.run
+        self.entries = listing.entries
+        self.tests = listing.tests
         self._photos = {entry.photo for entry in self.entries}
-        by_photo = store.answers()
-        answers = [by_photo[entry.photo] for entry in self.entries]
+        answers = [listing.answers[entry.photo] for entry in self.entries]
         self.runners_up = [self._runners_up(answer) for answer in answers]
         self._teaching = Teaching.of(answers, len(self.run.classes), carries_over=self.run.carries_over)
         self._lookup = ClassLookup(self.run.classes)
@@ -88,6 +86,36 @@ class Adviser:
             changed=changed,
         )
 
+    def review(self, corrections: Mapping[str, Correction], advice: Advice) -> Review:
+        """Return all that the page shows, except for the fields about the CSV file."""
+
+        def listed(entry: Entry, runners_up: tuple[str, ...] = ()) -> ListedPhoto:
+            correction = corrections.get(entry.photo, NO_CORRECTION)
+            return ListedPhoto(
+                id=entry.photo,
+                file=entry.file,
+                label=entry.label,
+                is_from_folder=entry.given_by == "folder",
+                is_test=entry.given_by == "test",
+                guess=entry.guess,
+                probability=entry.probability,
+                runners_up=runners_up,
+                correction=self.class_of(correction) or correction.label,
+                correction_number=correction.number,
+            )
+
+        return Review(
+            run=self.run.name,
+            file="",
+            command="",
+            is_at_site=self.run.is_at_site,
+            classes=self.run.classes,
+            photos=tuple(map(listed, self.entries, self.runners_up, strict=True)),
+            tests=tuple(map(listed, self.tests)),
+            advice=advice,
+            problem="",
+        )
+
     def is_complete(self, corrections: Mapping[str, Correction]) -> bool:
         """Return whether a person has labelled every photo."""
         checked = {photo for photo, newest in corrections.items() if self.class_of(newest)}
@@ -117,18 +145,3 @@ class Adviser:
     def _runners_up(self, answer: Answer) -> tuple[str, ...]:
         ranked = sorted(answer.probabilities, key=lambda pair: pair[1], reverse=True)
         return tuple(self.run.classes[label] for label, _ in ranked if label != answer.guess)[:_RUNNERS_UP]
-
-
-_latest: dict[str, Adviser] = {}
-"""The adviser of one listing. Comparing all photos takes seconds, and a label must not wait for that."""
-_turn = threading.Lock()
-
-
-def adviser_of(store: Store) -> Adviser:
-    """Return the adviser for the listed run of a locked store."""
-    listing = store.listing()
-    with _turn:
-        if listing not in _latest:
-            _latest.clear()
-            _latest[listing] = Adviser(store)
-        return _latest[listing]

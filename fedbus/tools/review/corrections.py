@@ -14,9 +14,10 @@ from fedbus.data.wording import Note, number_of
 from fedbus.tools.review.given_labels import GivenLabels, follow_moves
 from fedbus.tools.review.known_photos import other_lists
 from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.listing import NO_CORRECTION, Entry
 from fedbus.tools.review.photos import Recogniser, photo_id, thumbnail_of
 from fedbus.tools.review.sketches import Form, Sketch, recognise, sketch_of
-from fedbus.tools.review.store import NO_CORRECTION, Entry, Store
+from fedbus.tools.review.store import Store
 
 
 def corrections_for(dataset: Dataset, note: Note) -> dict[int, str]:

@@ -22,8 +22,8 @@ from fedbus.data.encodings import decode
 from fedbus.data.formats.dialects import Dialect, rows_in
 from fedbus.data.wording import number_of
 from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.listing import NO_CORRECTION, Correction, Entry
 from fedbus.tools.review.messages import ID_DIGITS
-from fedbus.tools.review.store import NO_CORRECTION, Correction, Entry
 
 PERSON = "person"
 SIMILAR = "similar"

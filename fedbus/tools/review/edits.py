@@ -11,10 +11,11 @@ from typing import NamedTuple
 from fedbus.data.class_names import FolderLookup
 from fedbus.data.csv_text import csv_cell
 from fedbus.data.wording import Note, listed, number_of, quoted
-from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.csv_file import PERSON, ROW_ID, TEST, Row, checksum
 from fedbus.tools.review.errors import LabelListError
-from fedbus.tools.review.store import NO_CORRECTION, Store
+from fedbus.tools.review.kept_adviser import adviser_of
+from fedbus.tools.review.listing import NO_CORRECTION
+from fedbus.tools.review.store import Store
 
 _FEW_EMPTIED = 3
 """So many emptied labels are taken for intended, even in a short file."""

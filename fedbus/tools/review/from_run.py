@@ -18,8 +18,8 @@ from fedbus.bus.recording.documents import read_document
 from fedbus.data.wording import Note
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.listing import Entry, ListedRun, entry_of
 from fedbus.tools.review.photos import photo_id, thumbnail_of
-from fedbus.tools.review.store import Entry, ListedRun, entry_of
 from fedbus.tools.run_control.run_labels import LabelledPhoto, labelled_photos
 from fedbus.tools.run_control.run_lookup import first_event
 

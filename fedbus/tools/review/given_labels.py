@@ -5,35 +5,20 @@ from __future__ import annotations
 from collections.abc import Sequence, Set
 from pathlib import PurePosixPath
 
-from fedbus.data.class_names import ClassLookup, FolderLookup
+from fedbus.data.class_names import FolderLookup
 from fedbus.data.wording import Note, listed
 from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.store import NO_CORRECTION, Store
+from fedbus.tools.review.listing import NO_CORRECTION, MatchedLabels
+from fedbus.tools.review.store import Store
 
 
-class GivenLabels:
-    """The present labels of a list, for a run with these classes. Photos are named by their ids."""
+class GivenLabels(MatchedLabels):
+    """The present labels of a list, for a run with these classes."""
 
     def __init__(self, labels: LabelList, store: Store, classes: Sequence[str]) -> None:
+        super().__init__(store.corrections(), classes)
         self._labels = labels
         self._files = store.files()
-        self._given = {photo: newest.label for photo, newest in store.corrections().items() if newest.label}
-        lookup = ClassLookup(classes)
-        matches = {label: lookup.find(label) for label in set(self._given.values())}
-        self._class_of = {label: found[0] for label, found in matches.items() if len(found) == 1}
-
-    def of(self, photos: Sequence[str]) -> dict[int, str]:
-        """Return the run's class of each photo that has one, by its index."""
-        given = self._by_index(photos).items()
-        return {index: self._class_of[label] for index, label in given if label in self._class_of}
-
-    def with_other_class(self, photos: Sequence[str]) -> dict[int, str]:
-        """Return each label that names none of the run's classes, by the index of its photo."""
-        given = self._by_index(photos).items()
-        return {index: label for index, label in given if label not in self._class_of}
-
-    def _by_index(self, photos: Sequence[str]) -> dict[int, str]:
-        return {index: self._given[photo] for index, photo in enumerate(photos) if photo in self._given}
 
     def note_unused(self, photos: Sequence[str], note: Note, *, carried: Set[str] = frozenset()) -> None:
         """Note the labels whose class or photo the run lacks. ``carried`` are earlier ids of its photos."""

@@ -13,10 +13,10 @@ from fedbus.bus.process.files import kept_aside, write_atomically
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_short_text
 from fedbus.data.wording import Note
-from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.csv_file import FEWER_ROWS, ROW_ID, file_content, read_sheet
 from fedbus.tools.review.edits import take_in
 from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.kept_adviser import adviser_of
 from fedbus.tools.review.messages import Advice
 from fedbus.tools.review.own_columns import own_columns
 from fedbus.tools.review.settings import ReviewSettings

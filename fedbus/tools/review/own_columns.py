@@ -18,7 +18,7 @@ from fedbus.tools.review.csv_file import (
     read_sheet,
     separator_of_usual_columns,
 )
-from fedbus.tools.review.store import Entry, GivenBy
+from fedbus.tools.review.listing import Entry, GivenBy
 
 _GIVERS = ("", PERSON, SIMILAR, *get_args(GivenBy))
 

@@ -14,13 +14,14 @@ from starlette.responses import PlainTextResponse, Response
 
 from fedbus.agents.runtime.request_body import InvalidRequestError, read_body
 from fedbus.bus.interface import JSON_TYPE
-from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.kept_adviser import adviser_of
 from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.messages import Advice, ListedPhoto, NewCorrection, NewCorrections, Review, Saved
+from fedbus.tools.review.listing import NO_CORRECTION
+from fedbus.tools.review.messages import Advice, NewCorrection, NewCorrections, Review, Saved
 from fedbus.tools.review.originals import LARGE_SIDE, from_original
 from fedbus.tools.review.photos import THUMBNAIL_SIDE
-from fedbus.tools.review.store import NO_CORRECTION, Entry, Store
+from fedbus.tools.review.store import Store
 
 MAX_PHOTOS = 100_000
 """Most photos that the page shows. It reads no longer lists."""
@@ -73,32 +74,9 @@ def _review(labels: LabelList) -> Review:
             advice = adviser.advice(corrections)
             file.write(advice)
     adviser.prepare()
-
-    def listed(entry: Entry, runners_up: tuple[str, ...] = ()) -> ListedPhoto:
-        correction = corrections.get(entry.photo, NO_CORRECTION)
-        return ListedPhoto(
-            id=entry.photo,
-            file=entry.file,
-            label=entry.label,
-            is_from_folder=entry.given_by == "folder",
-            is_test=entry.given_by == "test",
-            guess=entry.guess,
-            probability=entry.probability,
-            runners_up=runners_up,
-            correction=adviser.class_of(correction) or correction.label,
-            correction_number=correction.number,
-        )
-
-    return Review(
-        run=adviser.run.name,
-        file=str(labels.path),
-        command=labels.review_command,
-        is_at_site=adviser.run.is_at_site,
-        classes=adviser.run.classes,
-        photos=tuple(map(listed, adviser.entries, adviser.runners_up, strict=True)),
-        tests=tuple(map(listed, adviser.tests)),
-        advice=advice,
-        problem=file.problem,
+    review = adviser.review(corrections, advice)
+    return review.model_copy(
+        update={"file": str(labels.path), "command": labels.review_command, "problem": file.problem}
     )
 
 

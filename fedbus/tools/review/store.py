@@ -2,62 +2,24 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Literal, NamedTuple
-
-from pydantic import BaseModel
+from typing import NamedTuple
 
 from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.bus.formats import StoredFormat
 from fedbus.bus.process.database_format import migrate_database
 from fedbus.bus.process.private import private_file
 from fedbus.tools.review.errors import LabelListError
+from fedbus.tools.review.listing import Correction, Entry, ListedRun, digest_of, entry_for_test
 from fedbus.tools.review.migration import migrate_list
 
 _FORMAT = StoredFormat("the label list", 2)
 _WAIT_S = 20.0
 """Longest wait for another process that is changing the list."""
-GivenBy = Literal["labeller", "folder", "test"]
-
-
-class Entry(NamedTuple):
-    """A photo of the listed run, without any correction. Two files with the same pixels have the same ``photo``."""
-
-    file: str
-    photo: str
-    label: str | None
-    given_by: GivenBy
-    guess: str | None
-    probability: float | None
-
-
-def entry_of(file: str, photo: str, answer: Answer, folder_label: int | None, classes: Sequence[str]) -> Entry:
-    """Return the entry of a training photo. It lacks what corrections carry over, as the person can take them back."""
-    guess = None if answer.guess is None else classes[answer.guess]
-    probability = next((share for label, share in answer.probabilities if label == answer.guess), None)
-    if folder_label is not None:
-        return Entry(file, photo, classes[folder_label], "folder", guess, probability)
-    return Entry(file, photo, None if answer.is_rejected else guess, "labeller", guess, probability)
-
-
-def entry_for_test(file: str, photo: str) -> Entry:
-    """Return the entry of a test photo. It has no guess, which would sway the person."""
-    return Entry(file, photo, None, "test", None, None)
-
-
-class Correction(NamedTuple):
-    """A photo's class, or None if the person took the correction back. Later ones have a higher number."""
-
-    number: int
-    label: str | None
-
-
-NO_CORRECTION = Correction(0, None)
 
 
 class Side(NamedTuple):
@@ -66,18 +28,6 @@ class Side(NamedTuple):
     content: str
     file: str
     is_held_out: bool
-
-
-class ListedRun(BaseModel):
-    """The run whose photos the list has. ``started_at`` is in seconds since the epoch."""
-
-    name: str = ""
-    started_at: float = 0
-    classes: tuple[str, ...] = ()
-    carries_over: bool = False
-    """Whether such a run carries a person's labels over to similar photos."""
-    is_at_site: bool = False
-    """Whether a site keeps the list. Its next round then uses the labels, and no command has to be run again."""
 
 
 class Store:
@@ -117,7 +67,7 @@ class Store:
         """Replace the listed run. Earlier photos keep their thumbnails and corrections."""
         self._set_fact("run", run.model_dump_json())
         as_json = {photo: answer.model_dump_json() for photo, answer in answers.items()}
-        listing = _digest_of(run, [*entries, *tests], as_json)
+        listing = digest_of(run, [*entries, *tests], as_json)
         if listing == self.listing():
             return
         self._database.execute("DELETE FROM entries")
@@ -264,13 +214,6 @@ class Store:
 
     def _set_fact(self, name: str, value: str) -> None:
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
-
-
-def _digest_of(run: ListedRun, entries: Iterable[Entry], answers: Mapping[str, str]) -> str:
-    digest = hashlib.sha256(run.model_dump_json(exclude={"started_at"}).encode())
-    for entry in sorted(entries, key=lambda entry: (entry.file, entry.photo)):
-        digest.update((json.dumps(entry) + answers.get(entry.photo, "")).encode())
-    return digest.hexdigest()
 
 
 @contextmanager

@@ -12,7 +12,7 @@ import numpy as np
 from fedbus.agents.core.learning.scores import halves_of
 from fedbus.data.example_groups import Related, groups_of
 from fedbus.data.halves import Labels, order_for_halves
-from fedbus.data.splits import MIN_USERS
+from fedbus.data.split_defaults import MIN_USERS
 
 
 def half_order(related: Related, users: Sequence[str | None], labels: Labels, trained: set[str | None]) -> list[int]:

@@ -12,7 +12,8 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.labels.caption_teacher import CaptionTeacher, InvalidTeacherError
+from fedbus.agents.core.labels.caption_teacher import InvalidTeacherError
+from fedbus.agents.core.labels.teacher_file import read_teacher
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.integer_sums import Floats
@@ -70,7 +71,7 @@ async def _with_teacher_as_head(objects: Objects, started: RunStarted, shape: He
             "the run's sites are to label their own photos, but its dataset has no teacher",
             hint="name the classes: fedbus run start --sites NAMES --classes NAMES",
         )
-    teacher = CaptionTeacher.read(await objects.get(dataset.teacher))
+    teacher = read_teacher(await objects.get(dataset.teacher))
     teacher.check_fit(dataset.classes, shape.features)
     state = TaughtState(dataset.classes, teacher)
     model = as_parameters(taught_head(None, teacher, dataset.classes), parameters)

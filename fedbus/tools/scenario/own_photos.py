@@ -23,7 +23,7 @@ from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.class_folders import SKIPPED_HIDDEN
 from fedbus.data.preparing.folder_layout import parts_of_files
-from fedbus.data.true_classes import classes_of_folders, listing_of, spelling_hint
+from fedbus.data.true_classes import classes_of_paths, spelling_hint
 from fedbus.data.wording import number_of, printable, some_of
 from fedbus.tools.cli.shared.console import print_progress
 from fedbus.tools.cli.shared.preparation_progress import progress_of_steps
@@ -169,7 +169,7 @@ def _test_size(size: JobSize, candidates: int, total: int, *, are_own_classes: b
 
 def _scored(photos: list[ImageSource], classes: Sequence[str]) -> list[ImageSource]:
     """Return the photos whose folders give their true class, or all if the folders do not name classes."""
-    folders = classes_of_folders(listing_of([photo.name for photo in photos], classes))
+    folders = classes_of_paths([photo.name for photo in photos], classes)
     if not folders.labels:
         return photos
     if folders.others:

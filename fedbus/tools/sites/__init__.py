@@ -23,14 +23,15 @@ The files by subject:
 
 - The process: ``service.py``, ``connection.py``, ``site_client.py``, ``run_roster.py``, ``run_feed.py``,
   ``run_worker.py``, ``problems.py``.
-- Approvals: ``study_request.py``, ``study_book.py``, ``consent.py``, ``protections.py``, ``audit.py``.
+- Approvals: ``study_request.py``, ``request_lines.py``, ``study_book.py``, ``consent.py``, ``task_checks.py``,
+  ``protections.py``, ``audit.py``.
 - The site's folder: ``folder.py``, ``migration.py``.
 - The summary: ``summaries.py``, ``summary_offer.py``, ``common_schema.py``.
 - Examples: ``site_data.py``, ``encoder.py``, ``read_table.py``, ``min_count.py``, ``split_history.py``.
 - Changed data: ``data_watch.py``, ``released_data.py``, ``released_subsets.py``.
 - Computing: ``participant.py``, ``learner.py``, ``opening.py``, the three ``*_learner.py``, ``fits/`` and ``studies/``.
 - Results: ``run_end.py``, ``export.py``, ``score_lines.py``, and ``model_folder.py`` for a run that stays open.
-- Photos that a teacher labels: ``photo_follower.py`` and ``photos/``.
+- Photos that a teacher labels: ``photo_follower.py`` and ``photos/``. The same in a browser: ``tab/``.
 - Noise: ``budget.py`` and ``private/``.
 - Simulated sites: ``rehearsal.py``.
 """

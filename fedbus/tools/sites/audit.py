@@ -21,8 +21,6 @@ from fedbus.bus.escapes import escaped_json
 from fedbus.bus.process.systems import open_to_append
 
 SENT_LOG = "sent.jsonl"
-SHOWN_DIGEST = 12
-"""Characters of a digest, as in all other messages."""
 NoteKind = Literal[
     "asked",
     "approved",

@@ -10,8 +10,8 @@ from typing import Any
 
 from fedbus.agents.core.schemas.fits import OBSTACLES
 from fedbus.agents.core.schemas.real_users import PROBLEMS, WITHHELD
-from fedbus.data.wording import number_of, one_line
-from fedbus.tools.sites.audit import SENT_LOG, SHOWN_DIGEST, NoteKind
+from fedbus.data.wording import SHOWN_DIGEST, number_of, one_line
+from fedbus.tools.sites.audit import SENT_LOG, NoteKind
 from fedbus.tools.sites.budget import Ledger
 from fedbus.tools.sites.studies.numbering import numbered
 

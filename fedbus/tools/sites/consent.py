@@ -8,30 +8,20 @@ from __future__ import annotations
 
 import hashlib
 import logging
-import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from fedbus.agents.client.trainer import TaskGivenUpError
-from fedbus.agents.core.privacy.accounting import terms_of
-from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
-from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned
 from fedbus.agents.core.schemas.protection import Statement
 from fedbus.agents.core.schemas.real_users import Waiting
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.views.contents import contents_of
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.participant import OwnCells
 from fedbus.tools.sites.study_book import ApprovalUse, Request, StudyBook
+from fedbus.tools.sites.task_checks import check_round, check_task, most_models
 
 DECISION_EVERY_S = 0.25
 """Seconds between two looks for a new decision. The site also looks just before it sends anything."""
-_FREE_IN_A_ROUND = ("control", "sums", "protection", "learning_rate")
-"""Fields of a task's settings that are not compared for equality, because they follow from earlier rounds or have a
-check of their own."""
-_ROUNDING = 1e-6
-"""Relative difference that two machines may have in a computed setting."""
 log = logging.getLogger(__name__)
 
 
@@ -113,10 +103,7 @@ class Consent:
         """
         if self._is_unasked():
             return
-        _check_round(started, task.round)
-        departures = [*_task_departures(started, task, spec), *_mask_departures(started, helpers)]
-        if departures:
-            raise _unapproved(f"the task of round {task.round} differs from the study in: {', '.join(departures)}")
+        check_task(started, task.round, spec, helpers, has_state=task.state is not None)
         # A task that is assigned again uses up nothing.
         self._count("updates", task_identity(task), started.config.rounds)
 
@@ -124,9 +111,8 @@ class Consent:
         """Count a model that the site is asked to score. Raise as ``admit_task`` does."""
         if self._is_unasked():
             return
-        _check_round(started, number)
-        # The base model is scored too.
-        self._count("scores", f"{number} {model.sha256}", started.config.rounds + 1)
+        check_round(started, number)
+        self._count("scores", f"{number} {model.sha256}", most_models(started))
 
     def _is_unasked(self) -> bool:
         """Return whether the site takes part without an approval. Raise PausedError if it must not take part."""
@@ -157,44 +143,3 @@ class Consent:
 def task_identity(task: TaskAssigned) -> str:
     """Return the fields in which two tasks must be equal to count as the same."""
     return task.model_dump_json(include={"round", "spec", "seed", "state"})
-
-
-def _unapproved(message: str) -> SiteProblemError:
-    return SiteProblemError("unapproved", message, hint="ask the coordinator why, and whether your versions differ")
-
-
-def _check_round(started: RunStarted, number: int) -> None:
-    if number > started.config.rounds:
-        raise _unapproved(f"the coordinator asks for round {number}, and the study has {started.config.rounds}")
-
-
-def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) -> Iterator[str]:
-    """Yield the names of the task's settings that do not follow from the approved start of the run."""
-    # A run that continues another one also continues the decay of its learning rate.
-    rate = learning_rate_of(started.config, round_since_origin(started, task.round))
-    expected = round_spec(started, task.round, spec.base_model, rate)
-    for name in TaskSpec.model_fields:
-        if name not in _FREE_IN_A_ROUND and getattr(spec, name) != getattr(expected, name):
-            yield name
-    if not math.isclose(spec.learning_rate, rate, rel_tol=_ROUNDING):
-        yield "learning_rate"
-    # Only a strategy with control variates, such as SCAFFOLD, sends a state with its tasks.
-    if (spec.control or task.state) and not expected.has_control:
-        yield "state"
-    if spec.sums and not started.config.sends_sums:
-        yield "sums"
-
-
-def _mask_departures(started: RunStarted, helpers: Sequence[Statement]) -> Iterator[str]:
-    """Yield the settings of secure aggregation in which the helpers promise less than the approved run does."""
-    if {statement.helper for statement in helpers} != set(contents_of(started).helpers):
-        yield "helpers"
-    elif helpers:
-        terms = terms_of(started.config)
-        # All helpers promise the same.
-        promised = helpers[0]
-        if promised.min_users < terms.min_users:
-            yield "min_users"
-        # Taking part in more sums weakens the privacy as less noise does, so both are reported as "noise".
-        if promised.noise < terms.noise * (1 - _ROUNDING) or promised.max_participations > terms.max_participations:
-            yield "noise"

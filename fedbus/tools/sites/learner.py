@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,14 +18,16 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.sites.budget import RowBudget
-from fedbus.tools.sites.file_versions import ParsedTables
+
+if TYPE_CHECKING:
+    from fedbus.artifacts.code_manifest import AnyManifest
+    from fedbus.tools.sites.budget import RowBudget
+    from fedbus.tools.sites.file_versions import ParsedTables
 
 Vector = NDArray[np.float32]
 """The trainable parameters. The learner of a fit takes JSON as its model instead."""

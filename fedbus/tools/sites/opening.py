@@ -18,10 +18,10 @@ from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import require_extra
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.data.wording import SHOWN_DIGEST
 from fedbus.tools.own_code.app_check import check_app
 from fedbus.tools.own_code.process import CodeProcess
 from fedbus.tools.own_code.source import Source, read_source
-from fedbus.tools.sites.audit import SHOWN_DIGEST
 from fedbus.tools.sites.code_learner import SiteCodeLearner, as_site_problem, check_options
 from fedbus.tools.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.participant import OwnCells, Participant

@@ -23,8 +23,8 @@ from fedbus.tools.sites.context import SiteContext
 from fedbus.tools.sites.file_versions import stamp_of
 from fedbus.tools.sites.model_folder import ModelFolder
 from fedbus.tools.sites.participant import Participant
+from fedbus.tools.sites.photos.own_labels import OwnLabels
 from fedbus.tools.sites.photos.participant import PhotoParticipant
-from fedbus.tools.sites.photos.review import OwnLabels
 from fedbus.tools.sites.photos.review_page import list_file
 from fedbus.tools.sites.photos.scores import PhotoScores
 from fedbus.tools.sites.run_feed import RunFeed

@@ -19,10 +19,11 @@ from fedbus.data.checks.check import check_examples, check_site_table
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.person_counts import Persons
-from fedbus.data.preparing.options import HELD_OUT_SHARE, SourceOptions
+from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.sites.known_sides import on_known_sides
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows, halves_by_content, halves_by_person
+from fedbus.data.split_defaults import HELD_OUT_SHARE
 from fedbus.data.tables.content import Contents
 from fedbus.data.wording import Note, number_of
 from fedbus.tools.sites.data_files import OTHER_OPTION, opened_data

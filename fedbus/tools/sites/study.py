@@ -11,10 +11,11 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.schemas.written_settings import file_names
 from fedbus.data.tables.schema import CategoryColumn, Column
-from fedbus.data.wording import number_of, one_line, quoted, some_of
+from fedbus.data.wording import SHOWN_DIGEST, number_of, one_line, quoted, some_of
 from fedbus.statistics.fits.families import family_named
-from fedbus.tools.sites.audit import SHOWN_DIGEST
 from fedbus.tools.sites.learner import SiteRun
+from fedbus.tools.sites.photos.screen import class_lines, sites_line, taught_model_line
+from fedbus.tools.sites.request_lines import model_in_words
 
 SHOWN_NAMES = 20
 """Most classes of a label, or categories of a column, that the log names. It counts the others."""
@@ -51,8 +52,7 @@ def data_lines(dataset: RunDataset, names: Callable[[Sequence[str]], str]) -> It
         yield f"label: {table.label.name!r} ({values})"
         yield f"columns: {', '.join(_column_text(column) for column in table.columns)}"
     elif dataset.teacher:
-        yield f"classes: {names(dataset.classes)}"
-        yield "labels: a teacher from the coordinator guesses each photo's class here, and your own labels correct it"
+        yield from class_lines(names(dataset.classes))
     elif examples is None:
         yield "label and columns: the site's own code chooses them"
     elif examples.kind == "images":
@@ -81,12 +81,11 @@ def model_line(run: SiteRun) -> str:
     if fit := started.config.fit:
         rows = "all complete rows, also the test rows" if started.config.uses_all_rows else "the training rows"
         return f"model: {fit}, solved from sums over {rows}; the site runs nothing from the coordinator"
-    size = number_of(run.manifest.trainable_count, "trained parameters")
-    model = f"{quoted(run.manifest.name)} with {size} (digest {started.artifacts.sha256[:SHOWN_DIGEST]})"
+    model = model_in_words(started, run.manifest)
     if code_digest := started.config.code_digest:
         return f"model: {model}, trained by the site's own code (digest {code_digest[:SHOWN_DIGEST]})"
     if started.config.teaches_sites:
-        return f"model: {model}; its encoder and the teacher come as data, and the site runs no code of the coordinator"
+        return taught_model_line(model)
     if started.config.has_class_sums:
         return f"model: {model}, solved from class sums; the site runs an encoder from the coordinator"
     return f"model: {model}, trained by a graph from the coordinator"
@@ -109,7 +108,7 @@ def settings_line(config: RunConfig) -> str:
         # Its other settings are fixed, or are in the request's lines on masks and the minimum.
         return f"sites: {', '.join(config.sites)}; each round waits for all of them"
     if config.teaches_sites:
-        return f"sites: {', '.join(config.sites)}; a round goes on without those that are away"
+        return sites_line(config)
     values = config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE))
     settings = dict(flat(file_names(values)))
     if not config.code_digest:

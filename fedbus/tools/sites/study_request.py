@@ -6,27 +6,31 @@ the site's own options, so an approval ends when either changes.
 
 from __future__ import annotations
 
-import hashlib
-import json
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass
 
-from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE
-from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.views.contents import contents_of
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, TableSchema
 from fedbus.data.wording import number_of, one_line
 from fedbus.tools.sites.doubts import names_classes
 from fedbus.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.tools.sites.opening import adds_noise
-from fedbus.tools.sites.photos.screen import taught_lines
+from fedbus.tools.sites.photos.screen import group_lines, taught_lines
+from fedbus.tools.sites.request_lines import (
+    all_names,
+    asker_line,
+    asker_of,
+    mask_line,
+    noise_line,
+    request_digest,
+    run_content,
+)
 from fedbus.tools.sites.study import data_lines, model_line, settings_line
 from fedbus.tools.sites.study_book import SUMMARY, Request
 
@@ -96,21 +100,15 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
     ``start_id`` is the ID of the run's first event, so that an approval does not cover a later run of the same name.
     """
     started = run.started
-    by = started.by or "an unnamed person"
+    by = asker_of(started)
     describe = _plan_lines if started.config.is_study else _model_lines
     lines = [
-        f"asked by: {by!r}, as the coordinator at {terms.coordinator} states",
+        asker_line(started, terms.coordinator),
         *describe(terms, run),
-        _mask_line(terms, started),
+        mask_line(started, terms.policy.pins),
         settings_line(started.config),
     ]
-    content = {
-        "id": start_id,
-        "run": started.model_dump(mode="json", exclude_defaults=True),
-        "dataset": run.dataset.model_dump(mode="json", exclude_unset=True),
-        "site": terms.choices,
-    }
-    request = _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
+    request = _request(started.run, by, lines, run_content(start_id, started, run.dataset, terms.choices), terms)
     request.is_plan = started.config.is_study
     if not (started.config.fit or started.config.teaches_sites or adds_noise(terms.setup, run)):
         # Only its scores can have small cells, and these are not known beforehand.
@@ -136,11 +134,11 @@ def _plan_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
         return
     yield from sent_lines(plan, terms.setup)
     yield from _minimum_lines(terms.setup, run.started.config)
-    yield _noise_line(run.started)
+    yield noise_line(run.started)
 
 
 def _map_lines(setup: SiteSetup) -> list[str]:
-    return [f"your --map: {_names(setup.mapping)}"] if setup.mapping else []
+    return [f"your --map: {all_names(setup.mapping)}"] if setup.mapping else []
 
 
 def _request(name: str, by: str, lines: Iterable[str], content: str, terms: SiteTerms) -> Request:
@@ -148,12 +146,8 @@ def _request(name: str, by: str, lines: Iterable[str], content: str, terms: Site
 
     ``one_line`` keeps a text of the coordinator from posing as further lines.
     """
-    digest = hashlib.sha256(json.dumps([name, terms.coordinator, content]).encode()).hexdigest()
+    digest = request_digest(name, terms.coordinator, content)
     return Request(name=name, by=one_line(by), digest=digest, lines=[*map(one_line, lines)], content=content)
-
-
-def _names(names: Iterable[object]) -> str:
-    return ", ".join(map(repr, names))
 
 
 def _data_lines(dataset: RunDataset) -> Iterator[str]:
@@ -163,24 +157,24 @@ def _data_lines(dataset: RunDataset) -> Iterator[str]:
     coordinator could use any of them to single out a person.
     """
     # Take the general description of the data. For a table, its lines on the columns are replaced by fuller ones.
-    label_line, *column_lines = data_lines(dataset, _names)
+    label_line, *column_lines = data_lines(dataset, all_names)
     yield label_line
     if dataset.table is None:
         yield from column_lines
         return
     label = dataset.table.label
     if isinstance(label, ClassLabel) and label.classes != dataset.classes:
-        yield f"classes of the model: {_names(dataset.classes)}"
+        yield f"classes of the model: {all_names(dataset.classes)}"
     by_kind = defaultdict(list)
     for column in dataset.table.columns:
         if isinstance(column, CategoryColumn):
-            yield f"column: {column.name!r}, with the categories {_names(column.categories)}"
+            yield f"column: {column.name!r}, with the categories {all_names(column.categories)}"
         elif isinstance(column, NumberColumn) and column.gap_codes:
-            yield f"column: {column.name!r}, numbers, of which these count as missing: {_names(column.gap_codes)}"
+            yield f"column: {column.name!r}, numbers, of which these count as missing: {all_names(column.gap_codes)}"
         else:
             by_kind[_COLUMN_KINDS[column.type]].append(column.name)
     for kind, names in by_kind.items():
-        yield f"columns: {_names(names)} ({kind})"
+        yield f"columns: {all_names(names)} ({kind})"
 
 
 def _summary_lines(setup: SiteSetup) -> Iterator[str]:
@@ -201,10 +195,9 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
 def _release_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
     """Describe what the site would send in a run, and which noise protects it."""
     if run.started.config.teaches_sites:
-        on_groups = _group_lines(terms.setup.min_count)
-        return [*taught_lines(terms.setup, run.started.config, on_groups), _noise_line(run.started)]
+        return [*taught_lines(terms.setup, run.started.config), noise_line(run.started)]
     if not adds_noise(terms.setup, run):
-        return [*_sent_lines(terms, run), _noise_line(run.started)]
+        return [*_sent_lines(terms, run), noise_line(run.started)]
     # Imported here, because it loads the readers of data files, which a site with own code does not need.
     from fedbus.tools.sites.private.terms import noisy_lines
 
@@ -242,7 +235,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
         yield from _minimum_lines(terms.setup, config)
         yield "sends on joining: the names of columns with small cells, or with invalid values"
     if run.groups_photos:
-        yield from _group_lines(terms.setup.min_count)
+        yield from group_lines(terms.setup.min_count)
     elif config.has_class_sums:
         yield _revealed_line(run)
     if terms.setup.keeps_scores:
@@ -270,26 +263,6 @@ def _minimum_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:
         )
 
 
-def _group_lines(min_count: int) -> Iterator[str]:
-    """Describe how the groups of ``photos/grouping.py`` protect photos, and what their sums still reveal."""
-    if min_count == 1:
-        yield (
-            "reveals: single photos' vectors and classes, because --min-count 1 forms no groups. Whoever has the sums "
-            "can test whether a given photo is among them, and may reconstruct what it shows. If this site has sent "
-            "groups before, they may then show their removed photos too"
-        )
-        return
-    yield (
-        f"groups: each photo's vector is replaced by the mean of a group of at least {min_count} similar photos "
-        "(--min-count). A photo keeps its group in all rounds and runs, and new photos wait until they fill one"
-    )
-    yield (
-        "reveals: how frequent each class is, even one with a single photo, and each group's average content and "
-        "classes. Differences of the sums can show one photo's class, but no single photo's vector. Whoever has a "
-        "photo can still often tell whether it is among them, and a crafted encoder or teacher can single out any photo"
-    )
-
-
 def _revealed_line(run: SiteRun) -> str:
     """Describe what class sums reveal. The Gram matrix of fewer vectors than features spans exactly these vectors."""
     # ``step.features`` is the shape of the encoder's vector for one example.
@@ -301,25 +274,3 @@ def _revealed_line(run: SiteRun) -> str:
         "them, find its class, and may reconstruct content. With more, unusual examples can still stand out, and a "
         "crafted encoder can single out any"
     )
-
-
-def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
-    """Describe the secure aggregation."""
-    helpers = contents_of(started).helpers
-    if not helpers:
-        return "secure aggregation: none; the coordinator sees what this site sends"
-    unmasked = "scores" if started.config.learning.has_scores else "what it sends on joining"
-    promise = (
-        f"secure aggregation: the coordinator gets only the total of at least {terms_of(started.config).min_users} "
-        f"sites' updates (helpers: {_names(helpers)}); this does not cover {unmasked}"
-    )
-    if terms.policy.pins:
-        return f"{promise}; the site checks the key of {_names(terms.policy.pins)}"
-    return f"{promise}; without --helper NAME:KEY, the site cannot rule out that the coordinator is the helper"
-
-
-def _noise_line(started: RunStarted) -> str:
-    noise = terms_of(started.config).noise if contents_of(started).helpers else 0
-    if noise:
-        return f"differential privacy: only the helpers promise to add noise to each total (multiplier {noise:.3g})"
-    return "differential privacy: none"

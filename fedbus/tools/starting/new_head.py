@@ -10,7 +10,8 @@ from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.class_sums.settings import OPTION, NoLinearHeadError, head_shape, linear_head_of
+from fedbus.class_sums.linear_head import linear_head_of
+from fedbus.class_sums.settings import OPTION, NoLinearHeadError, head_shape
 from fedbus.data.wording import Note, number_of
 from fedbus.tools.run_control.resolving import resolve_and_check
 from fedbus.tools.starting.request import RunRequest

@@ -22,9 +22,8 @@ from fedbus.data.images.held_out_copies import find_held_out_copies
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.images.recognising import has_image_suffix
 from fedbus.data.preparing.folder_layout import parts_of_files
-from fedbus.data.preparing.options import HELD_OUT_SHARE
-from fedbus.data.splits import MIN_USERS
-from fedbus.data.true_classes import classes_of_folders, listing_of, spelling_hint
+from fedbus.data.split_defaults import HELD_OUT_SHARE, MIN_USERS
+from fedbus.data.true_classes import classes_of_paths, spelling_hint
 from fedbus.data.wording import Note, Progress, counted, number_of, some_of
 from fedbus.tools.review.known_photos import LARGE_PHOTOS, KnownPhotos
 from fedbus.tools.starting.true_labels import labels_of_folders
@@ -136,7 +135,7 @@ class Division:
         return {files[index] for index in labels}
 
     def _folder_classes(self, photos: Photos) -> dict[str, str]:
-        return classes_of_folders(listing_of([photo.name for photo in photos], self.classes)).labels
+        return classes_of_paths([photo.name for photo in photos], self.classes).labels
 
     def _draw(self, photos: Photos, true_labels: Collection[str]) -> set[str]:
         """Return the names of the photos to hold out."""
@@ -181,7 +180,7 @@ class Division:
     def _scored(self, photos: Photos, *, has_true_labels: bool) -> dict[str, str]:
         """Return the classes of the sorted photos, if these can be the test set. They then give the true accuracy."""
         files = [photo.name for photo in photos]
-        folders = classes_of_folders(listing_of(files, self.classes))
+        folders = classes_of_paths(files, self.classes)
         classes = folders.labels
         if has_true_labels:
             parts = parts_of_files(files, self.classes)

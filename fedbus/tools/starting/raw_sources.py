@@ -22,12 +22,14 @@ from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.part_names import TEST
+from fedbus.data.images.image_folders import has_images
 from fedbus.data.images.image_sources import ImageSource
-from fedbus.data.images.recognising import has_image_suffix, has_images
+from fedbus.data.images.recognising import has_image_suffix
 from fedbus.data.preparing.class_folders import SKIPPED_HIDDEN
-from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
+from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
+from fedbus.data.split_defaults import HELD_OUT_SHARE
 from fedbus.tools.review.known_photos import KnownPhotos
 from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.run_control.prepared_data import PreparedData, dataset_folders, dataset_name

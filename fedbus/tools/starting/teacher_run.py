@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from fedbus.agents.core.labels.teacher_file import teacher_bytes
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.draft import SettingField
@@ -96,7 +97,9 @@ def prepare_with_teacher(request: RunRequest, workspace: Workspace) -> PreparedR
     assert isinstance(labeller, ZeroShotClassifier)
     run = resolve_and_check(draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder)), origin=request.origin)
     manifest = load_manifest(folder)
-    sources = SiteSources(folder, manifest, {"classes": manifest.model.classes}, teacher=labeller.teacher.to_bytes())
+    sources = SiteSources(
+        folder, manifest, {"classes": manifest.model.classes}, teacher=teacher_bytes(labeller.teacher)
+    )
     return replace(run, sources=sources)
 
 

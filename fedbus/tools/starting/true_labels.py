@@ -10,7 +10,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import MANIFEST_NAME, Dataset, load_dataset
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.preparing.folder_layout import parts_of_files
-from fedbus.data.true_classes import NO_FOLDER, classes_of_folders, listing_of, spelling_hint
+from fedbus.data.true_classes import NO_FOLDER, classes_of_paths, spelling_hint
 from fedbus.data.wording import Note, number_of, some_of
 from fedbus.tools.review.corrections import corrections_for
 from fedbus.tools.run_control.manifest_cache import manifest_in
@@ -80,7 +80,7 @@ def labels_of_folders(
     """
     paths = _below_parts(files, held_out, classes, has_new_head=has_new_head)
     # Among ImageNet's thousand classes, an album can match by chance. Among a person's own classes, it cannot.
-    folders = classes_of_folders(listing_of(paths, classes, owners), is_one_enough=has_new_head)
+    folders = classes_of_paths(paths, classes, owners, is_one_enough=has_new_head)
     labels = {index: folders.labels[path] for index, path in enumerate(paths) if path in folders.labels}
     hint = spelling_hint(folders.others, classes) if has_new_head or labels else ""
     if not labels:

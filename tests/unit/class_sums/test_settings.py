@@ -7,14 +7,8 @@ import pytest
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.class_sums.settings import (
-    MAX_FEATURES,
-    NoLinearHeadError,
-    class_sum_conflicts,
-    head_shape,
-    linear_head_of,
-    sums_in_update,
-)
+from fedbus.class_sums.linear_head import MAX_FEATURES, linear_head_of
+from fedbus.class_sums.settings import NoLinearHeadError, class_sum_conflicts, head_shape, sums_in_update
 from tests.support.builders import config
 
 SITES = ("bern", "lyon", "oslo")

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from fedbus.agents.core.labels.teacher_file import teacher_bytes
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
@@ -196,6 +197,6 @@ def test_settings_have_defaults_and_limits():
 
 
 def test_a_damaged_server_state_is_refused():
-    for data in (b"", b"3\n" + STATE.teacher.to_bytes(), b'["dent"]\n' + STATE.teacher.to_bytes()):
+    for data in (b"", b"3\n" + teacher_bytes(STATE.teacher), b'["dent"]\n' + teacher_bytes(STATE.teacher)):
         with pytest.raises(ObjectCorruptError):
             TaughtState.read(data)

@@ -8,7 +8,8 @@ from pathlib import Path
 
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import USERS
-from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
+from fedbus.data.preparing.options import Preparation, options_of
+from fedbus.data.split_defaults import HELD_OUT_SHARE
 from fedbus.tools.cli.shared.data_messages import print_line
 from fedbus.tools.run_control.prepared_data import PreparedData
 from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL

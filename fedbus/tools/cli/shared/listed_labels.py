@@ -10,9 +10,9 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.bus.interface import EventBus
 from fedbus.data.dataset import DatasetManifest
 from fedbus.tools.cli.shared.console import print_notice
-from fedbus.tools.review.advice import adviser_of
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.from_run import list_if_possible
+from fedbus.tools.review.kept_adviser import adviser_of
 from fedbus.tools.review.label_list import LabelList
 
 

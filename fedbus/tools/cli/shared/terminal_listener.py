@@ -19,7 +19,8 @@ import typer
 
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import HELD_OUT, USERS
-from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation
+from fedbus.data.preparing.options import Preparation
+from fedbus.data.split_defaults import HELD_OUT_SHARE
 from fedbus.data.wording import Progress
 from fedbus.tools.cli.shared.command_groups import spelled
 from fedbus.tools.cli.shared.console import errors, print_notice, print_warnings

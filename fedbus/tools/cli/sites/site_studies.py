@@ -15,10 +15,9 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.data.wording import one_line
+from fedbus.data.wording import SHOWN_DIGEST, one_line
 from fedbus.tools.analysis.terminal_tables import plain_table
 from fedbus.tools.cli.shared.console import console
-from fedbus.tools.sites.audit import SHOWN_DIGEST
 from fedbus.tools.sites.budget import Ledger
 from fedbus.tools.sites.folder import open_for_operator
 from fedbus.tools.sites.study_book import INEXACT, SUMMARY, Decision, Request, StudyBook

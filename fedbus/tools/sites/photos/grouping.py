@@ -80,15 +80,21 @@ class Grouping(NamedTuple):
 
 
 def grouping_of(
-    kept: Sequence[KeptGroup], photos: PresentPhotos, min_count: int, check: Callable[[], None] = lambda: None
+    kept: Sequence[KeptGroup],
+    photos: PresentPhotos,
+    min_count: int,
+    check: Callable[[], None] = lambda: None,
+    *,
+    forms_new: bool = True,
 ) -> Grouping:
-    """Apply the rules to the present photos."""
+    """Apply the rules to the present photos. Without ``forms_new``, those in no group go on waiting."""
     present = _Present(kept, photos, check)
     if min_count == 1:
         singles = [KeptGroup({name: sketch}, 1, {}) for name, sketch in present.new.items()]
         alone = [_group([index], _mean_of(photos.features[[index]])) for index in range(len(photos.ids))]
         return Grouping([*kept, *singles], alone, copies=0, waiting=0)
-    groups = [*map(present.refreshed, [*kept, *present.new_groups(min_count)])]
+    new = present.new_groups(min_count) if forms_new else ()
+    groups = [*map(present.refreshed, [*kept, *new])]
     groups = present.merged(groups, min_count)
     usable = [group for group in groups if group.size >= min_count and present.is_usable(group)]
     sent = [_group(present.with_copies(group), group.means[photos.encoder]) for group in usable]

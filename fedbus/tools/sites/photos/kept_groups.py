@@ -6,21 +6,16 @@ audit trail then notes how many photos it has, which later shows whether the rec
 
 from __future__ import annotations
 
-import hashlib
 import logging
 import threading
-import zipfile
 from collections.abc import Callable, Iterator, Sequence
-from itertools import islice
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.bus.formats import StoredFormat
 from fedbus.bus.process.files import replacing
 from fedbus.bus.process.systems import sync_folder
 from fedbus.class_sums.groups import Group
@@ -28,15 +23,12 @@ from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.wording import number_of
 from fedbus.tools.sites.audit import last_note, write_note
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun
+from fedbus.tools.sites.photos.group_record import DAMAGED, encoder_name, load_groups, save_groups
 from fedbus.tools.sites.photos.grouping import Grouping, KeptGroup, PresentPhotos, grouping_of
-from fedbus.tools.sites.photos.sketches import SKETCH_SIZE, sketch_of, stacked
+from fedbus.tools.sites.photos.sketches import SKETCH_SIDE, Sketches
 from fedbus.tools.sites.photos.turns import in_turn
 
 GROUPS_FILE = "groups.npz"
-GROUPS_FORMAT = StoredFormat("the record of the groups", 1)
-_MEANS = "means_"
-_OWNERS = "owners_"
-"""Prefixes of two arrays for each encoder: the means, and the numbers of their groups."""
 _LOST_HINT = (
     "restore the latest one from a backup. A new folder for the site (--out) forms other groups, and the "
     "coordinator may then find single photos by comparing the sums"
@@ -69,7 +61,8 @@ def kept_groups(
     """
     if not np.isfinite(features).all():
         raise SiteProblemError("failed", "the encoder gives values that are not finite", hint="tell the coordinator")
-    encoder = _encoder_of(run, features.shape[1])
+    assert isinstance(run.manifest, ArtifactManifest)
+    encoder = encoder_name(run.manifest, features.shape[1])
     photos = PresentPhotos(ids, encoder, features, weights, lambda index: sketch_of(picture_of(index)), persons)
     folder = run.site_folder or run.folder
     path = folder / GROUPS_FILE
@@ -93,14 +86,9 @@ def kept_groups(
     return grouping.sent
 
 
-def _encoder_of(run: SiteRun, width: int) -> str:
-    """Return a digest of the frozen layers and their input. It depends neither on the classes nor on the engine."""
-    manifest = run.manifest
-    assert isinstance(manifest, ArtifactManifest)
-    frozen_roles = [role for role in manifest.files if "prefix" in role or role == "weights"]
-    layers = [manifest.files[role].sha256 for role in sorted(frozen_roles)]
-    inputs = manifest.model.model_dump_json(exclude={"classes", "parameters_total"})
-    return hashlib.sha256(f"{layers} {inputs} {width}".encode()).hexdigest()
+def sketch_of(picture: Image.Image) -> Sketches:
+    """Return the sketch of a photo: its few grey pixels, row by row."""
+    return np.array(picture.convert("L").resize((SKETCH_SIDE, SKETCH_SIDE), Image.Resampling.BILINEAR)).ravel()
 
 
 def _count(groups: Sequence[KeptGroup]) -> int:
@@ -126,42 +114,17 @@ def _sentences(grouping: Grouping, photos: PresentPhotos, min_count: int) -> Ite
 def read_groups(path: Path) -> list[KeptGroup]:
     """Return the stored groups, or none if there is no file. Raise SiteProblemError if it is damaged."""
     try:
-        with path.open("rb") as file, np.load(file) as stored:
-            GROUPS_FORMAT.refuse_later(int(stored["format"]), path)
-            return _groups_in(dict(stored))
+        with path.open("rb") as file:
+            return load_groups(file, path)
     except FileNotFoundError:
         return []
-    except (OSError, EOFError, ValueError, KeyError, NotImplementedError, zipfile.BadZipFile) as error:
+    except DAMAGED as error:
         message = f"cannot read the record of this site's groups, {path.absolute()}"
         raise SiteProblemError("failed", message, hint=_LOST_HINT) from error
 
 
-def _groups_in(arrays: dict[str, Any]) -> list[KeptGroup]:
-    means: list[dict[str, Any]] = [{} for _ in arrays["sizes"]]
-    for encoder in (name.removeprefix(_MEANS) for name in arrays if name.startswith(_MEANS)):
-        for number, mean in zip(arrays[_OWNERS + encoder], arrays[_MEANS + encoder], strict=True):
-            means[number][encoder] = mean
-    if arrays["sketches"].shape[1:] != (SKETCH_SIZE,):
-        raise ValueError("sketches of another size would not recognise copies")
-    photos = zip(arrays["ids"].tolist(), arrays["sketches"], strict=True)
-    sketches = [dict(islice(photos, count)) for count in arrays["counts"]]
-    return [*map(KeptGroup, sketches, arrays["sizes"].tolist(), means, strict=True)]
-
-
 def write_groups(path: Path, groups: Sequence[KeptGroup]) -> None:
-    """Replace the stored groups. Their photos follow each other in ``ids`` and ``sketches``."""
-    sketches = {name: sketch for group in groups for name, sketch in group.sketches.items()}
-    arrays: dict[str, Any] = {
-        "format": GROUPS_FORMAT.number,
-        "ids": [*sketches],
-        "sketches": stacked(sketches.values()),
-        "counts": [len(group.sketches) for group in groups],
-        "sizes": [group.size for group in groups],
-    }
-    for number, group in enumerate(groups):
-        for encoder, mean in group.means.items():
-            arrays.setdefault(_OWNERS + encoder, []).append(number)
-            arrays.setdefault(_MEANS + encoder, []).append(mean)
+    """Replace the stored groups."""
     with replacing(path, mode=0o600) as file:
-        np.savez(file, **arrays)
+        save_groups(file, groups)
     sync_folder(path.parent)

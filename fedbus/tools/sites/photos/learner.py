@@ -8,14 +8,12 @@ from __future__ import annotations
 import io
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import partial
 from pathlib import Path
 
 import numpy as np
 from PIL import Image
 
-from fedbus.agents.core.labels.teaching import Lesson
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
@@ -28,32 +26,11 @@ from fedbus.data.wording import number_of
 from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
 from fedbus.tools.sites.photos.collection import Collection, Collector
 from fedbus.tools.sites.photos.kept_groups import kept_groups
-from fedbus.tools.sites.photos.review import OwnLabels, SiteReview
+from fedbus.tools.sites.photos.own_labels import Labelled, OwnLabels
+from fedbus.tools.sites.photos.review import SiteReview
 from fedbus.tools.sites.photos.scores import PhotoScorer, PhotoScores
 
 log = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True, eq=False)
-class _Labelled:
-    """A site's photos with the operator's labels at one moment."""
-
-    collection: Collection
-    labels: OwnLabels
-
-    @cached_property
-    def lesson(self) -> Lesson:
-        """The class of each training photo."""
-        photos = self.collection.training
-        reviewed = self.labels.training
-        return photos.teaching.after({**photos.labels, **reviewed}, in_folders=photos.labels.keys() - reviewed.keys())
-
-    def in_words(self) -> str:
-        """Return the number of the training photos' labels, and where they come from."""
-        reviewed = len(self.labels.training)
-        sorted_ = len(self.collection.training.labels.keys() - self.labels.training.keys())
-        text = f"{number_of(reviewed + sorted_, 'labels')} from you"
-        return f"{text}: {sorted_:,} from folders or tables, and {reviewed:,} from the review" if sorted_ else text
 
 
 class PhotoLearner(SiteLearner[Vector]):
@@ -69,10 +46,10 @@ class PhotoLearner(SiteLearner[Vector]):
         self._collector = Collector(setup, run)
         self._shape = _checked_shape(run)
         self._review = SiteReview(run.site_folder or run.folder, self._name, partial(log.warning, "%s: %s", self._name))
-        self._labelled: _Labelled | None = None
+        self._labelled: Labelled[Collection] | None = None
         self._scorer: PhotoScorer | None = None
         """The scorer for ``_labelled``, once a round has needed its groups."""
-        self._in_last_sums: _Labelled | None = None
+        self._in_last_sums: Labelled[Collection] | None = None
 
     def read(self, file: Path) -> Vector:
         """Return the weights [classes, features] of a model. Its biases are zeros."""
@@ -180,14 +157,14 @@ class PhotoLearner(SiteLearner[Vector]):
             self._scorer = PhotoScorer(labelled.collection, lesson, groups, labelled.labels.tests)
         return self._scorer
 
-    def _read_labels(self, collection: Collection) -> _Labelled:
+    def _read_labels(self, collection: Collection) -> Labelled[Collection]:
         """Take in the labels of the page and the CSV file."""
         labels = self._review.labels(collection)
         earlier = self._labelled
         if earlier and earlier.collection is collection and earlier.labels == labels:
             return earlier
         self._scorer = None
-        self._labelled = _Labelled(collection, labels)
+        self._labelled = Labelled(collection, labels)
         return self._labelled
 
 

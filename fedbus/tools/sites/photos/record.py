@@ -20,6 +20,7 @@ from fedbus.bus.process.database_format import migrate_database
 from fedbus.bus.process.private import private_file, private_folder
 from fedbus.data.image_format import GreyRange
 from fedbus.tools.sites.learner import SiteProblemError
+from fedbus.tools.sites.photos.sides import Side
 
 RECORD = Path(".photos", "photos.sqlite")
 """The record's path in the site's folder. That may also be the photo folder, where hidden files are ignored."""
@@ -51,14 +52,6 @@ class Passed(NamedTuple):
     photo: str
     thumbnail: bytes | None = None
     features: NDArray[np.float32] | None = None
-
-
-class Side(NamedTuple):
-    """The side of a photo, whether it got this without a label, and the name that its file had last."""
-
-    is_held_out: bool
-    was_loose: bool
-    file: str
 
 
 class Record:

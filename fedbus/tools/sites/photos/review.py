@@ -8,33 +8,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import batched
 from pathlib import Path
-from typing import NamedTuple
 
-from fedbus.agents.core.labels.teaching import NO_CLASS
 from fedbus.bus.process.private import private_folder
 from fedbus.data.wording import Note
 from fedbus.tools.review.errors import LabelListError
 from fedbus.tools.review.given_labels import GivenLabels, follow_moves
 from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.store import ListedRun, Store, entry_for_test, entry_of
+from fedbus.tools.review.listing import ListedRun
+from fedbus.tools.review.store import Store
 from fedbus.tools.sites.photos.collection import Collection
+from fedbus.tools.sites.photos.own_labels import OwnLabels, entries_of
 from fedbus.tools.sites.photos.review_page import list_file
 from fedbus.tools.sites.study_book import Request, StudyBook
 
 _BATCH = 200
 """Thumbnails that are in memory at once."""
-
-
-class OwnLabels(NamedTuple):
-    """The classes that the operator has given in the review, by the index of the photo.
-
-    Attributes:
-        training: for ``Collection.training``. They replace the labels of folders.
-        tests: for the test photos in ``Collection.held_out``. A class that the run lacks is ``NO_CLASS``.
-    """
-
-    training: dict[int, int]
-    tests: dict[int, int]
 
 
 class SiteReview:
@@ -60,16 +48,9 @@ class SiteReview:
         with self._list.opened() as store:
             self._update(store, collection, notes.append)
             given = GivenLabels(self._list, store, classes)
-        training, held_out = collection.training, collection.held_out
-        given.note_unused([*training.ids, *held_out.ids], notes.append)
+        given.note_unused([*collection.training.ids, *collection.held_out.ids], notes.append)
         self._note_news(notes)
-        index_of = {name: index for index, name in enumerate(classes)}
-        tests = {photo: index_of[name] for photo, name in given.of(held_out.ids).items()}
-        tests |= dict.fromkeys(given.with_other_class(held_out.ids), NO_CLASS)
-        return OwnLabels(
-            {photo: index_of[name] for photo, name in given.of(training.ids).items()},
-            {photo: label for photo, label in tests.items() if photo not in held_out.labels},
-        )
+        return OwnLabels.of(collection, given)
 
     def _update(self, store: Store, collection: Collection, note: Note) -> None:
         # Edits come first, because they may name the classes of the run that was listed before.
@@ -100,14 +81,8 @@ class SiteReview:
         return other.time > own.time and self._book.verdict(other) != "declined"
 
     def _list_photos(self, store: Store, collection: Collection, note: Note) -> None:
-        training, held_out = collection.training, collection.held_out
-        photos = zip(training.files, training.ids, training.answers, strict=True)
-        entries = [
-            entry_of(file, photo, answer, training.labels.get(index), training.classes)
-            for index, (file, photo, answer) in enumerate(photos)
-        ]
-        unlabelled = (index for index in range(len(held_out)) if index not in held_out.labels)
-        tests = [entry_for_test(held_out.files[index], held_out.ids[index]) for index in unlabelled]
+        training = collection.training
+        entries, tests = entries_of(collection)
         missing = {entry.photo for entry in (*entries, *tests)} - store.with_thumbnails()
         for batch in batched(sorted(missing), _BATCH, strict=False):
             thumbnails = {photo: collection.thumbnail(photo) for photo in batch}

@@ -9,6 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.caption_teacher import CaptionTeacher
+from fedbus.agents.core.labels.teacher_file import read_teacher
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.engines import choose, features_digest, open_engine
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -25,7 +26,7 @@ def teacher_of(run: SiteRun) -> CaptionTeacher:
     """Return the run's teacher. Raise FedbusError if it has none for its classes."""
     if run.dataset.teacher is None:
         raise SiteProblemError("failed", "the run has no teacher", hint=_HINT)
-    teacher = CaptionTeacher.read(run.file_of(run.dataset.teacher).read_bytes())
+    teacher = read_teacher(run.file_of(run.dataset.teacher).read_bytes())
     if sorted(teacher.classes) != sorted(run.dataset.classes):
         raise SiteProblemError("failed", "the teacher's classes differ from the run's", hint=_HINT)
     return teacher

@@ -30,7 +30,7 @@ from fedbus.class_sums.groups import Group, Indices
 from fedbus.class_sums.memory import weighted_head
 from fedbus.data.wording import number_of
 from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.photos.collection import Collection, Photos
+from fedbus.tools.sites.photos.sided_photos import BothSides, Photos
 
 FEWEST_TEST_PHOTOS = 10
 """With fewer true labels, an accuracy says next to nothing."""
@@ -172,7 +172,7 @@ class PhotoScorer:
             The review must offer them in that order. A class that the run lacks is ``NO_CLASS``.
     """
 
-    collection: Collection
+    collection: BothSides
     lesson: Lesson
     groups: Sequence[Group]
     test_labels: Mapping[int, int]

@@ -15,8 +15,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from fedbus.data.preparing.options import HELD_OUT_SHARE
-from fedbus.data.splits import MIN_USERS
+from fedbus.data.split_defaults import HELD_OUT_SHARE, MIN_USERS
 
 FEWEST_LOOSE = 100
 """With fewer loose photos, training cannot spare any as test photos."""
@@ -36,6 +35,14 @@ class Candidate(NamedTuple):
     is_labelled: bool = False
     is_set_aside: bool = False
     person: str | None = None
+
+
+class Side(NamedTuple):
+    """The side of a photo, whether it got this without a label, and the name that its file had last."""
+
+    is_held_out: bool
+    was_loose: bool
+    file: str
 
 
 def number_of_test_photos(loose: int) -> int:

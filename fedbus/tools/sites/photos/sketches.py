@@ -10,22 +10,16 @@ from collections.abc import Callable, Iterable
 
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image
 
 from fedbus.class_sums.groups import Indices
 
 Sketches = NDArray[np.uint8]
-_SIDE = 32
-SKETCH_SIZE = _SIDE * _SIDE
+SKETCH_SIDE = 32
+SKETCH_SIZE = SKETCH_SIDE * SKETCH_SIDE
 _LARGEST_DIFFERENCE = 3
 """Limit for any one pixel of a copy, in levels of 255. Saving a photo again changes a pixel by about 2. Of 200 equal
 bottles under a fixed camera, the closest two differ by 9. A missed copy is the smaller harm, as its features differ."""
 _AT_ONCE = 256
-
-
-def sketch_of(picture: Image.Image) -> Sketches:
-    """Return the pixels, row by row."""
-    return np.array(picture.convert("L").resize((_SIDE, _SIDE), Image.Resampling.BILINEAR)).ravel()
 
 
 def stacked(sketches: Iterable[Sketches]) -> Sketches:
@@ -59,7 +53,7 @@ def originals_of(known: Sketches, new: Sketches, check: Callable[[], None]) -> I
 
 def _coarse(sketches: Sketches) -> NDArray[np.float32]:
     """Return the sums of 2 × 2 pixels, for a quicker search. They are centred, so that float32 is precise enough."""
-    half = _SIDE // 2
+    half = SKETCH_SIDE // 2
     sums: NDArray[np.float32] = sketches.reshape(-1, half, 2, half, 2).sum(axis=(2, 4), dtype=np.float32)
     sums -= sums.mean(axis=0)
     return sums.reshape(len(sketches), -1)

@@ -11,7 +11,8 @@ from fedbus.bus.process.installation import require_extra
 from fedbus.data.errors import PreparationError, TableError
 from fedbus.data.examples import Examples
 from fedbus.data.file_access import files_below
-from fedbus.data.images.recognising import has_image_suffix, has_images
+from fedbus.data.images.image_folders import has_images
+from fedbus.data.images.recognising import has_image_suffix
 from fedbus.data.sites.photo_files import PhotoListing
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.wording import number_of

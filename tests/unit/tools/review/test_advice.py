@@ -12,10 +12,10 @@ import pytest
 
 from fedbus.tools.review.corrections import corrections_for
 from fedbus.tools.review.label_list import LabelList
+from fedbus.tools.review.listing import ListedRun
 from fedbus.tools.review.messages import Advice, NewCorrection, NewCorrections, Review, Saved
 from fedbus.tools.review.photos import photo_id, thumbnail_of
 from fedbus.tools.review.server import application
-from fedbus.tools.review.store import ListedRun
 from tests.support.label_lists import CLASSES, NAME, dataset_of, grouped_photos, listed
 
 PHOTOS = grouped_photos(30)

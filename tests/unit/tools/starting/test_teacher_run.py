@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from fedbus.agents.core.labels.caption_teacher import CaptionTeacher
+from fedbus.agents.core.labels.teacher_file import read_teacher, teacher_bytes
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.labeller.classifiers import open_classifier
@@ -71,8 +71,8 @@ async def test_the_sites_get_the_labellers_teacher_and_the_classes_in_their_orde
     teacher = await bus.objects.get(dataset.teacher)
     descriptions = {"rest": "everything else", "rust": "red", "moss": "lime"}
     local: Any = open_classifier("siglip", dataset.classes, LabellerSettings().min_probability, descriptions)
-    assert teacher == local.teacher.to_bytes()
-    assert CaptionTeacher.read(teacher).classes == ("rust", "moss", "rest")
+    assert teacher == teacher_bytes(local.teacher)
+    assert read_teacher(teacher).classes == ("rust", "moss", "rest")
     assert np.frombuffer(await bus.objects.get(start.base_model), np.float32).any()
     assert (start.config.teaches_sites, start.config.labelling.model) == (True, str(folder / "siglip"))
 

@@ -7,6 +7,7 @@ import pytest
 from safetensors.numpy import load, save
 
 from fedbus.agents.core.labels.caption_teacher import MAX_TEACHER_BYTES, CaptionTeacher, InvalidTeacherError
+from fedbus.agents.core.labels.teacher_file import read_teacher, teacher_bytes
 from fedbus.bus.formats import LaterFormatError
 
 ROWS = np.eye(4, dtype=np.float32)
@@ -14,7 +15,7 @@ TEACHER = CaptionTeacher(("leek", "Äpfel", "other"), ROWS[:2], ROWS[2:], 112.3,
 
 
 def changed(**changes):
-    tensors = load(TEACHER.to_bytes())
+    tensors = load(teacher_bytes(TEACHER))
     settings = json.loads(tensors["settings"].tobytes())
     for name, value in changes.items():
         (tensors if name in tensors else settings)[name] = value
@@ -22,14 +23,14 @@ def changed(**changes):
 
 
 def test_a_teacher_gives_the_same_answers_after_reading():
-    read = CaptionTeacher.read(TEACHER.to_bytes())
+    read = read_teacher(teacher_bytes(TEACHER))
     features = np.random.default_rng(0).normal(size=(20, 4))
     assert read.probabilities(features).tolist() == TEACHER.probabilities(features).tolist()
-    assert (read.classes, read.min_probability, read.to_bytes()) == (TEACHER.classes, 0.4, TEACHER.to_bytes())
+    assert (read.classes, read.min_probability, read.to_bytes()) == (TEACHER.classes, 0.4, teacher_bytes(TEACHER))
 
 
 def test_a_teacher_needs_no_broad_caption():
-    assert CaptionTeacher.read(changed(broad_captions=ROWS[:0])).broad_captions.shape == (0, 4)
+    assert read_teacher(changed(broad_captions=ROWS[:0])).broad_captions.shape == (0, 4)
 
 
 @pytest.mark.parametrize(
@@ -51,17 +52,17 @@ def test_a_teacher_needs_no_broad_caption():
 )
 def test_impossible_values_are_refused(changes, reason):
     with pytest.raises(InvalidTeacherError, match=reason):
-        CaptionTeacher.read(changed(**changes))
+        read_teacher(changed(**changes))
 
 
 def test_other_bytes_are_refused():
-    for data in (b"", TEACHER.to_bytes()[:-1], save({"captions": ROWS})):
+    for data in (b"", teacher_bytes(TEACHER)[:-1], save({"captions": ROWS})):
         with pytest.raises(InvalidTeacherError, match="not a safetensors object"):
-            CaptionTeacher.read(data)
+            read_teacher(data)
     with pytest.raises(InvalidTeacherError, match="more than 16 MB"):
-        CaptionTeacher.read(bytes(MAX_TEACHER_BYTES + 1))
+        read_teacher(bytes(MAX_TEACHER_BYTES + 1))
     with pytest.raises(LaterFormatError):
-        CaptionTeacher.read(changed(version=2))
+        read_teacher(changed(version=2))
 
 
 def test_a_teacher_has_to_fit_the_run():

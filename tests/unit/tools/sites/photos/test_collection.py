@@ -21,6 +21,7 @@ from PIL.PngImagePlugin import PngInfo
 from fedbus.agents.core.labels.combining import with_answers
 from fedbus.agents.core.labels.labels import settle
 from fedbus.agents.core.labels.matching import LabelMatcher
+from fedbus.agents.core.labels.teacher_file import teacher_bytes
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.labeller.classifiers import open_classifier
 from fedbus.artifacts.manifest import load_manifest
@@ -34,11 +35,11 @@ from fedbus.tools.run_control.data_preparation import prepare_data
 from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.tools.sites.photos import one_pass
-from fedbus.tools.sites.photos.collection import Collection, Collector, Photos
+from fedbus.tools.sites.photos.collection import Collection, Collector
 from fedbus.tools.sites.photos.grouping import KeptGroup
-from fedbus.tools.sites.photos.kept_groups import GROUPS_FILE, write_groups
+from fedbus.tools.sites.photos.kept_groups import GROUPS_FILE, sketch_of, write_groups
 from fedbus.tools.sites.photos.record import RECORD
-from fedbus.tools.sites.photos.sketches import sketch_of
+from fedbus.tools.sites.photos.sided_photos import Photos
 from tests.support.builders import ANY_REF, config, run_started
 from tests.support.photo_sites import CLASSES, TEACHER_ACCURACY, class_of, photo, write_photos, write_teacher
 
@@ -67,7 +68,7 @@ class Site:
     def collector(self, data: Path = PHOTOS, classes: Sequence[str] = CLASSES, **choices: Any) -> Collector:
         folder = self.artifacts(classes)
         manifest = load_manifest(folder)
-        Path("teacher").write_bytes(open_classifier(self.teacher, classes, MIN_PROBABILITY).teacher.to_bytes())
+        Path("teacher").write_bytes(teacher_bytes(open_classifier(self.teacher, classes, MIN_PROBABILITY).teacher))
         files = {file.ref: folder / file.path for file in manifest.files.values()} | {ANY_REF: Path("teacher")}
         dataset = RunDataset.model_construct(classes=tuple(classes), teacher=ANY_REF)
         run = SiteRun("lyon", run_started(config()), dataset, manifest, Path(), files.__getitem__, site_folder=Path())

@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from fedbus.agents.core.labels.teacher_file import teacher_bytes
 from fedbus.agents.core.learning.class_sums import HeadShape
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.rounds.task_specs import learning_rate_of, round_spec
@@ -54,7 +55,7 @@ class PhotoSite(Site):
         manifest = load_manifest(artifacts)
         files = {role: self._stored((artifacts / file.path).read_bytes()) for role, file in manifest.files.items()}
         self._encoders = {ref.sha256 for role, ref in files.items() if "prefix" in role}
-        captions = self._stored(open_classifier(teacher, CLASSES, 0).teacher.to_bytes())
+        captions = self._stored(teacher_bytes(open_classifier(teacher, CLASSES, 0).teacher))
         users = [UserShard(user="bern", shard=None)]
         dataset = RunDataset(classes=CLASSES, users=users, held_out=None, teacher=captions)
         settings = {"sites": ["bern"], "strategy": "class-sums", "labelling": {"provider": "model", "model": teacher}}

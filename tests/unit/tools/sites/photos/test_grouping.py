@@ -14,7 +14,8 @@ from fedbus.agents.core.learning.class_sums import unit_rows
 from fedbus.class_sums.groups import sums_of_groups
 from fedbus.data.person_counts import EACH_ROW, UNKNOWN, Persons
 from fedbus.tools.sites.photos.grouping import Grouping, KeptGroup, PresentPhotos, grouping_of
-from fedbus.tools.sites.photos.sketches import SKETCH_SIZE, originals_of, sketch_of, stacked
+from fedbus.tools.sites.photos.kept_groups import sketch_of
+from fedbus.tools.sites.photos.sketches import SKETCH_SIZE, originals_of, stacked
 
 WIDTH, CLASSES, SCENES = 160, 3, 120
 FEATURES = unit_rows(np.random.default_rng(0).normal(size=(SCENES, WIDTH)))

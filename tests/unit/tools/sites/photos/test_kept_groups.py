@@ -15,6 +15,7 @@ import pytest
 from PIL import Image
 
 import fedbus
+from fedbus.agents.core.labels.teacher_file import teacher_bytes
 from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.learning.task import NO_DELTA
@@ -207,7 +208,7 @@ def taught_run(any_run: SiteRun, rehearsal: Rehearsal, tmp_path: Path) -> SiteRu
     teacher = str(rehearsal.teacher)
     folder = build_pretrained(teacher, CLASSES, whole_photos=True)
     manifest = load_manifest(folder)
-    (tmp_path / "teacher").write_bytes(open_classifier(teacher, CLASSES, 0.4).teacher.to_bytes())
+    (tmp_path / "teacher").write_bytes(teacher_bytes(open_classifier(teacher, CLASSES, 0.4).teacher))
     files = {file.ref: folder / file.path for file in manifest.files.values()} | {ANY_REF: tmp_path / "teacher"}
     dataset = any_run.dataset.model_copy(update={"teacher": ANY_REF})
     return SiteRun("oslo", any_run.started, dataset, manifest, tmp_path, files.__getitem__, site_folder=tmp_path)

@@ -23,7 +23,8 @@ from fedbus.tools.review import server
 from fedbus.tools.review.label_list import LabelList
 from fedbus.tools.review.messages import Review
 from fedbus.tools.sites.photos import review_page
-from fedbus.tools.sites.photos.review import OwnLabels, SiteReview
+from fedbus.tools.sites.photos.own_labels import OwnLabels
+from fedbus.tools.sites.photos.review import SiteReview
 from fedbus.tools.sites.photos.review_page import list_file, serve_review
 from fedbus.tools.sites.study_book import Request, StudyBook
 from tests.stored.databases import execute

@@ -13,8 +13,9 @@ from fedbus.agents.core.schemas.side_by_side import SideBySide
 from fedbus.class_sums.groups import Group
 from fedbus.data.person_counts import Persons
 from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.photos.collection import Collection, Photos
+from fedbus.tools.sites.photos.collection import Collection
 from fedbus.tools.sites.photos.scores import PhotoScorer, random_sample
+from fedbus.tools.sites.photos.sided_photos import Photos
 
 CLASSES = ("red", "lime", "blue")
 RIGHT = np.eye(3, 4)
