@@ -30,7 +30,7 @@ from fedbus.artifacts.model_input import describe_resizing, input_of
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.decoding import read_image
 from fedbus.tools.review.photos import image_of, photo_id
-from fedbus.tools.sites.photos.sketches import sketch_of
+from fedbus.tools.sites.photos.kept_groups import sketch_of
 from tests.browser.conftest import Site, serve
 from tests.browser.in_firefox import value_in_firefox
 from tests.support.photo_sites import photo, write_photos, write_teacher
@@ -142,7 +142,9 @@ async def test_photos_get_the_pixels_of_a_python_site(chromium: Browser, harness
             (Resizing(resample=3, shortest_edge=256), 3),
             (Resizing(shortest_edge=201), 1),
         ):
-            results = await page.evaluate(call("prepare", target_of(resizing, channels), {name: name for name in exact}))
+            results = await page.evaluate(
+                call("prepare", target_of(resizing, channels), {name: name for name in exact})
+            )
             for name, file in exact.items():
                 expected = at_a_python_site(file, resizing, channels)
                 assert np.array_equal(pixels_of(results[name]), expected.ravel()), (name, resizing)

@@ -74,8 +74,8 @@ class Listing(NamedTuple):
 
     digest: str
     run: ListedRun
-    entries: Sequence[Entry]
-    tests: Sequence[Entry]
+    entries: list[Entry]
+    tests: list[Entry]
     answers: Mapping[str, Answer]
 
 

@@ -26,7 +26,7 @@ def test_a_teacher_gives_the_same_answers_after_reading():
     read = read_teacher(teacher_bytes(TEACHER))
     features = np.random.default_rng(0).normal(size=(20, 4))
     assert read.probabilities(features).tolist() == TEACHER.probabilities(features).tolist()
-    assert (read.classes, read.min_probability, read.to_bytes()) == (TEACHER.classes, 0.4, teacher_bytes(TEACHER))
+    assert (read.classes, read.min_probability, teacher_bytes(read)) == (TEACHER.classes, 0.4, teacher_bytes(TEACHER))
 
 
 def test_a_teacher_needs_no_broad_caption():
