@@ -7,9 +7,9 @@ kernel, and the kernel never imports it by name.
 from __future__ import annotations
 
 import importlib
+import importlib.resources
 import pkgutil
 from collections.abc import Iterable
-from pathlib import Path
 from types import ModuleType
 from typing import ClassVar, Literal, Protocol
 
@@ -20,9 +20,10 @@ class _Named(Protocol):
 
 def extension_modules(name: Literal["run_kinds", "strategies", "routes"]) -> list[ModuleType]:
     """Import the module with this name from each extension that has one."""
-    folder = Path(importlib.import_module("fedbus").__path__[0])
-    files = sorted(folder.glob(f"*/{name}.py"))
-    return [importlib.import_module(f"fedbus.{file.parent.name}.{name}") for file in files]
+    # In a tab, the package is in a zip file.
+    folders = importlib.resources.files("fedbus").iterdir()
+    extensions = sorted(folder.name for folder in folders if (folder / f"{name}.py").is_file())
+    return [importlib.import_module(f"fedbus.{extension}.{name}") for extension in extensions]
 
 
 def modules_in(package: str) -> list[ModuleType]:

@@ -13,11 +13,13 @@ import zipfile
 from collections.abc import Iterator
 from importlib.resources import files as package_files
 from importlib.util import MAGIC_NUMBER
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from fedbus.agents.gateway.site_wheel import site_files
 
 ENTRY = "fedbus.tools.sites.tab.bridge"
+_FOUND_BY_NAME = ("fedbus/agents/core/kinds/*.py", "fedbus/*/run_kinds.py")
+"""The kinds of runs. No module imports them, but reading the settings of a run loads them all."""
 _UNCHECKED = (1).to_bytes(4, "little") + bytes(8)
 """The header of bytecode that is not compared with its source (PEP 552)."""
 
@@ -46,7 +48,8 @@ def pack_tab_modules() -> bytes:
 def _reached(sources: dict[str, bytes], *, in_functions: bool) -> set[str]:
     """Return the paths of the modules that the entry imports, directly or not."""
     found: set[str] = set()
-    unread = [ENTRY]
+    kinds = (path for path in sources if any(map(PurePosixPath(path).full_match, _FOUND_BY_NAME)))
+    unread = [ENTRY, *(path.removesuffix(".py").replace("/", ".") for path in kinds)]
     while unread:
         for path in _files_of(unread.pop()):
             if path in sources and path not in found:
