@@ -123,8 +123,8 @@ function step(values: usize, beside: usize, first: i32, last: i32, vectors: usiz
 }
 
 /**
- * Write the eigenvalues in any order to `values`, and their vectors to the rows of `vectors`, which starts as the identity.
- * This overwrites `matrix` and the vector `beside`. Returns whether it has converged.
+ * Write the eigenvalues in any order to `values`, and their vectors to the rows of `vectors`, which starts as the
+ * identity. This overwrites `matrix` and the vector `beside`. Returns whether it has converged.
  */
 export function diagonalize(matrix: usize, size: i32, values: usize, vectors: usize, beside: usize): bool {
   const negligible = f64.EPSILON * sqrt(dot(matrix, matrix, size * size));

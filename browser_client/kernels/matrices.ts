@@ -1,8 +1,8 @@
 /**
  * Linear algebra for numpy in Pyodide, which has no BLAS. `fedbus/tools/sites/tab/simd_matrices.py` calls it.
  *
- * The memory belongs to Python, so nothing here may allocate or have static data. Matrices are stored row by row without
- * gaps. Without relaxed SIMD, all browsers can run this, and all processors give the same bits.
+ * The memory belongs to Python, so nothing here may allocate or have static data. Matrices are stored by rows,
+ * without gaps. Without relaxed SIMD, all browsers can run this, and all processors give the same bits.
  */
 
 /** So many rows of the right matrix stay in the processor's cache while all rows of the left one pass. */
@@ -25,8 +25,8 @@ function plusProduct<T>(sums: v128, left: v128, right: v128): v128 {
 /**
  * Write the dot products of all rows of `left` with all rows of `right` to `out` [lefts, rights].
  *
- * The bits of a result depend only on its two rows. A step takes the rows a to d, and x and y. At the end of a matrix, it
- * repeats the last row.
+ * The bits of a result depend only on its two rows. A step takes the rows a to d, and x and y. At the end of a matrix,
+ * it repeats the last row.
  */
 function products<T>(left: usize, lefts: usize, right: usize, rights: usize, width: usize, out: usize): void {
   const size: usize = sizeof<T>(), bytes = width * size, whole = bytes & ~15, outBytes = rights * size;

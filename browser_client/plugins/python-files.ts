@@ -1,4 +1,4 @@
-/** Makes the files of Python in a tab, and adds them to a build that imports `virtual:python-files`: python/README.md. */
+/** Makes the files of Python in a tab (python/README.md). A build gets them if it imports `virtual:python-files`. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';

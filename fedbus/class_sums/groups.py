@@ -13,6 +13,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.labels.matrices import product
 from fedbus.agents.core.learning.class_sums import ClassSums, unit_rows
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
@@ -99,4 +100,4 @@ def sums_of_groups(groups: Sequence[Group], weights: NDArray[np.floating]) -> Cl
     means = np.array([group.mean for group in groups])
     totals = counts.sum(axis=1)
     length = float(totals @ [group.length for group in groups])
-    return ClassSums(counts.sum(axis=0), counts.T @ means, length, means.T @ (means * totals[:, None]))
+    return ClassSums(counts.sum(axis=0), counts.T @ means, length, product(means.T, means * totals[:, None]))

@@ -4,7 +4,7 @@ import { PythonInWorker } from './in_worker.ts';
 import type { Python, PythonOptions } from './python.ts';
 
 /** About the size of the modules of fedbus, which the gateway packs. */
-const MODULES_BYTES = 500_000;
+const MODULES_BYTES = 900_000;
 
 /** About how many bytes the first start downloads. */
 export const downloadBytes: number = files.sentBytes + MODULES_BYTES;

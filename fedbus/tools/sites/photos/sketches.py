@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.labels.matrices import product
 from fedbus.class_sums.groups import Indices
 
 Sketches = NDArray[np.uint8]
@@ -42,7 +43,7 @@ def originals_of(known: Sketches, new: Sketches, check: Callable[[], None]) -> I
     for start in range(max(len(known), 1), len(sketches), _AT_ONCE):
         check()
         end = start + _AT_ONCE
-        for index, products in enumerate(coarse[start:end] @ coarse[:end].T, start):
+        for index, products in enumerate(product(coarse[start:end], coarse[:end].T), start):
             # This difference grows with the distance.
             nearest = (half_squares[:index] - products[:index]).argmin()
             if np.abs(sketches[index].astype(np.int16) - sketches[nearest]).max() <= _LARGEST_DIFFERENCE:
