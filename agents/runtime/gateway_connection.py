@@ -48,14 +48,15 @@ SHOWN_CHARACTERS = 400
 _MAX_MESSAGE_BYTES = 2 * MAX_EVENT_BYTES
 _EVENT = re.compile(rb"id: (\d{1,15})\ndata: (.*)")
 """An event in the feed. The groups are its sequence and its JSON."""
-_RECEIPTS = (b"published\n", b"stored\n")
+_RECEIPT = re.compile(rb'published\n|stored\n|\{"round":\d+\}')
 """The bodies with which the gateway confirms a message."""
 _REFUSALS: dict[int, str] = {
     HTTPStatus.BAD_REQUEST: r".* \[[a-z_]+\]",
     HTTPStatus.UNAUTHORIZED: r".* \[token\]",
     HTTPStatus.FORBIDDEN: r".* \[(role|one_run)\]",
     HTTPStatus.NOT_FOUND: r".* \[run_unknown\]|no such object",
-    HTTPStatus.CONFLICT: r".* \[conflicting_event\]",
+    HTTPStatus.CONFLICT: r".* \[(conflicting_event|round_refused)\]",
+    HTTPStatus.TOO_MANY_REQUESTS: r".* \[round_refused\]",
     HTTPStatus.GONE: r"the run \S+ is over",
 }
 """The bodies of the refusals that the gateway itself writes. A proxy could keep a header, and replace the body."""
@@ -214,7 +215,7 @@ class GatewayConnection:
     async def post(self, path: str, body: bytes, media_type: str, query: Mapping[str, str]) -> None:
         """Send a message, and raise an error unless the gateway confirms it."""
         async with self._request("POST", path, query, content=body, headers={"Content-Type": media_type}) as response:
-            if await _beginning(response, MAX_REFUSAL_BYTES) not in _RECEIPTS:
+            if not _RECEIPT.fullmatch(await _beginning(response, MAX_REFUSAL_BYTES)):
                 raise ForeignResponseError(response.status_code, "it does not confirm the message")
 
     @contextlib.asynccontextmanager

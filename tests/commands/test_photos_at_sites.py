@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, UpdateSubmitted, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundStarted, UpdateSubmitted, UserEvaluated, UserJoined
 from tests.commands.conftest import Shell
 from tests.commands.federation import only
 from tests.commands.photo_federation import PhotoFederation
@@ -79,20 +79,20 @@ async def test_a_small_a_late_and_a_killed_site_get_the_model_and_join_later(she
     assert {event.problem for event in only(UserEvaluated, events) if event.user == "oslo"} == {"few_photos"}
     assert not any("sha256" in entry["message"] for entry in federation.sent("oslo"))
 
+    await federation.has_model("bern", "parts", 1)
+    bern.process.kill()
+    await bern.ended()
     federation.label("oslo", [96], instead={96: "rde"})
     write_photos(shell.folder / "oslo-album", range(103, 108))
     await oslo.says("has enough photos now")
     assert "'rde'" in oslo.said
-    await federation.has_model("bern", "parts", 1)
-    bern.process.kill()
-    await bern.ended()
-    assert (await federation.next_model("parts", 2)).head.sites == ("bern", "oslo")
+    assert (await federation.model("parts", 2)).head.sites == ("bern", "oslo")
 
     await federation.join("lyon")
-    await federation.has_model("lyon", "parts", 2)
-    assert (await federation.next_model("parts", 3)).head.sites == ("bern", "lyon", "oslo")
+    assert (await federation.model("parts", 3)).head.sites == ("bern", "lyon", "oslo")
     events = await federation.until("parts", ModelEvaluated, round=3)
     assert [update.round for update in only(UpdateSubmitted, events) if update.user == "bern"] == [1]
+    assert [request.by for request in only(RoundStarted, events)] == [None, "oslo", "lyon"]
 
     await shell.run("run", "cancel", "parts")
     bern = await federation.join("bern")

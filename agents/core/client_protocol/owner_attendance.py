@@ -26,7 +26,7 @@ CONNECT_S = 2.0
 RECONNECT_S = 15.0
 """Seconds for which all sites must be away before the coordinator's round ends without updates. After a restart of the
 server, they need a moment to come back."""
-APPROVAL_S = 10.0
+APPROVAL_S = 30.0
 """Seconds for which the first model waits for connected sites to approve, unless somebody waits for it."""
 HURRY_S = 10.0
 """Seconds that a site at work gets once somebody waits for the round's end."""

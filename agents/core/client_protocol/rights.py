@@ -32,6 +32,7 @@ Kind = Literal[
     "states",
     "photos",
     "exports",
+    "model files",
     "site figures",
     "plan results",
     "summaries",
@@ -58,6 +59,8 @@ RIGHTS: dict[Kind, set[Bearer]] = {
     "report": {"watch", "train", "viewer", "admin"},
     "monitoring": {"watch", "train", "admin"},
     "exports": {"train", "admin"},
+    # The download itself admits a site only in a run whose sites label their own photos.
+    "model files": {"train", "site", "admin"},
     "tasks": {*_TRAINERS, "site"},
     "inputs": _TRAINERS,
     "models": {*_TRAINERS, "site", "research"},
@@ -183,6 +186,8 @@ def shown[M: BusMessage](grant: Grant, message: M, scope: RunScope | None) -> M 
         return None
     if grant.bearer in _PUBLIC:
         return _without_fingerprints(message)
+    if grant.site is not None:
+        return _without_other_sites(message, grant.site)
     if grant.bearer != "viewer":
         return message
     if is_unpooled(message):
@@ -190,6 +195,17 @@ def shown[M: BusMessage](grant: Grant, message: M, scope: RunScope | None) -> M 
     # The reason for a failure can quote what a site has said about its rows.
     has_reason = isinstance(message, events.RoundFailed | events.EvaluationFailed | events.RunFinished)
     return message.model_copy(update={"reason": ""}) if has_reason else message
+
+
+def _without_other_sites[M: BusMessage](message: M, site: str) -> M | None:
+    """Return an event without what a single other site has said about a model. Often only one owner is there."""
+    if isinstance(message, events.EvaluationFailed):
+        # The reason has the problem of each site.
+        return message.model_copy(update={"reason": ""})
+    if isinstance(message, events.ModelEvaluated) and message.side_by_side:
+        is_of_other = any(len(sites) < FEWEST_POOLED and site not in sites for sites in message.pools)
+        return None if is_of_other else message
+    return message
 
 
 def _without_fingerprints[M: BusMessage](message: M) -> M:

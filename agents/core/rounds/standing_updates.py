@@ -7,10 +7,9 @@ from datetime import datetime
 
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.schemas.events import RoundFailed, UpdateRejected
+from fedbus.agents.core.schemas.real_users import NO_NEW_SUMS
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
-
-NO_NEW_SUMS = "no site has sent sums; the model stays as it is"
 
 
 @dataclass

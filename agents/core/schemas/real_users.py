@@ -23,6 +23,8 @@ MAX_SITE_BYTES = 4 << 20
 """Largest summary of a site's data, and largest evaluation."""
 EXCUSED = "excused"
 """The value of ``UpdateRejected.attempt``, which otherwise names an upload, when a round gives up a site's task."""
+NO_NEW_SUMS = "no site has sent sums; the model stays as it is"
+"""The reason for dropping a round on request from which all sites were excused. That is no fault."""
 BINS = 256
 """Bins of the histograms from which the AUC is computed."""
 MAX_HALVINGS = 16

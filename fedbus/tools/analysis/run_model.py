@@ -32,7 +32,7 @@ from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.fit_manifest import FitManifest, StudyManifest
 from fedbus.artifacts.manifest import ArtifactFile, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_input import as_trained
-from fedbus.artifacts.weights import Weights, has_small_backbone, read_weights, whole_model_roles
+from fedbus.artifacts.weights import Weights, has_small_backbone, read_weights, small_model_roles, whole_model_roles
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus, find_data
 from fedbus.bus.process.digests import sha256_of
@@ -61,6 +61,16 @@ class ExportFormat(StrEnum):
     SAFETENSORS = "safetensors"
     ADAPTER = "adapter"
     RAW = "raw"
+
+
+def export_for_sites(manifest: ArtifactManifest) -> tuple[ExportFormat, Sequence[str]]:
+    """Return the format in which a site that labels its photos gets a model, and the roles of the files for it.
+
+    The head is made for the features of the 8-bit encoder. The float32 encoder would be four times as large a download.
+    """
+    if has_small_backbone(manifest):
+        return ExportFormat.INT8, small_model_roles(manifest)
+    return ExportFormat.ONNX, whole_model_roles(manifest)
 
 
 @dataclass(frozen=True)

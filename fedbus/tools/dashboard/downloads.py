@@ -32,6 +32,9 @@ WRITING_S = 300.0
 """Seconds that a request waits for earlier files and for its own."""
 MAX_DOWNLOADS = 4
 """Most requests at a time. Each has a temporary file until its response ends."""
+MAX_SITE_DOWNLOADS = MAX_DOWNLOADS - 1
+"""Most of those that sites can have, so that they cannot lock out the coordinator. A site has one at a time."""
+_BUSY = "the gateway is busy with other downloads; try again"
 
 
 class Downloads:
@@ -42,11 +45,31 @@ class Downloads:
         self._bus = driver.bus
         self._turn = asyncio.Lock()
         self._slots = asyncio.Semaphore(MAX_DOWNLOADS)
+        self._served_sites: set[str] = set()
 
     async def serve(self, name: FileName, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Its path parameters are ``run`` and, for a model, ``round``."""
+        if (site := scope[GRANT].site) is None:
+            await self._serve(name, scope, receive, send)
+            return
+        started = await self._driver.documents.start_of(scope["path_params"]["run"])
+        if not (started and started.config.teaches_sites):
+            # The files of other runs, such as fits, can have figures of single sites.
+            text = "a site gets this file only if the sites label their own photos [order]\n"
+            await PlainTextResponse(text, 400)(scope, receive, send)
+            return
+        if site in self._served_sites or len(self._served_sites) >= MAX_SITE_DOWNLOADS:
+            await _unavailable(_BUSY)(scope, receive, send)
+            return
+        self._served_sites.add(site)
+        try:
+            await self._serve(name, scope, receive, send)
+        finally:
+            self._served_sites.remove(site)
+
+    async def _serve(self, name: FileName, scope: Scope, receive: Receive, send: Send) -> None:
         if self._slots.locked():
-            await _unavailable("the gateway is busy with other downloads; try again")(scope, receive, send)
+            await _unavailable(_BUSY)(scope, receive, send)
             return
         async with self._slots:
             with temporary_folder("download") as folder:
@@ -70,8 +93,11 @@ class Downloads:
         settings = self._bus.connection.settings
         # ``model_dump`` masks token and password, but the other process needs them to connect to the broker.
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
-        is_pooled = grant.bearer == "viewer"
-        reader = {"is_pooled": is_pooled, "with_held_out": rights.allows(grant, "administration")}
+        reader = {
+            "is_pooled": grant.bearer == "viewer",
+            "is_for_site": grant.site is not None,
+            "with_held_out": rights.allows(grant, "administration"),
+        }
         request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file), "reader": reader})
         async with side_program(WRITER, request) as (process, output):
             reason = await output.read()

@@ -112,7 +112,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("GET", "/runs/{run}/labels", labels.review),
             route("POST", "/runs/{run}/labels", labels.correct),
             route("GET", "/runs/{run}/labels/{photo}", labels.thumbnail),
-            download("exports", "model.zip", "/runs/{run}/rounds/{round:int}"),
+            download("model files", "model.zip", "/runs/{run}/rounds/{round:int}"),
             download("monitoring", "rounds.csv"),
             download("report", "report.html"),
             download("exports", "report-with-photos.zip"),

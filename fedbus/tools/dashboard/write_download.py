@@ -10,15 +10,18 @@ import asyncio
 import json
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from zipfile import ZipFile
 
+from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.analysis.model_export import write_model
 from fedbus.tools.analysis.report.photo_files import PHOTO_FOLDER
-from fedbus.tools.analysis.run_model import fetched_model
+from fedbus.tools.analysis.run_model import export_for_sites, fetched_model
 from fedbus.tools.analysis.saved_report import rounds_csv, save_report
 from fedbus.tools.dashboard.downloads import EXIT_REFUSED, EXIT_UNKNOWN
 from fedbus.tools.dashboard.pooled_paper import pooled_paper
@@ -34,6 +37,7 @@ async def write(
     file: Path,
     *,
     is_pooled: bool = False,
+    is_for_site: bool = False,
     with_held_out: bool = False,
 ) -> None:
     """Write the download that the name of ``file`` selects.
@@ -43,6 +47,7 @@ async def write(
         file: ``model.zip``, ``rounds.csv``, ``report.html`` or ``report-with-photos.zip``. Other files may be written
             into its folder too.
         is_pooled: write the report for a viewer, who gets no figure of a single site.
+        is_for_site: write the model for a site that labels its own photos.
         with_held_out: a report's photos may be held-out ones.
     """
     async with Bus.connect(broker, name="download", wait_s=CONNECT_S, create_streams=False) as bus:
@@ -50,6 +55,8 @@ async def write(
         if is_pooled:
             saved = await save_report(bus, run, out=None)
             await asyncio.to_thread(file.write_text, pooled_paper(saved.view).page(), "utf-8")
+        elif is_for_site:
+            _pack(await _write_for_site(bus, started, number, file.parent), file)
         elif file.name == "model.zip":
             async with fetched_model(bus, started, number, artifacts=all_pretrained()) as model:
                 paths = await asyncio.to_thread(write_model, model, file.parent, (model.main_format,))
@@ -66,6 +73,16 @@ async def write(
                 raise FedbusError(saved.lines[-1])
             if has_photos:
                 _pack([saved.paths[-1], *sorted(file.parent.glob(f"{PHOTO_FOLDER}/[!.]*"))], file)
+
+
+async def _write_for_site(bus: Bus, started: RunStarted, number: int | None, folder: Path) -> list[Path]:
+    """Write the model that a site with Python keeps in its folder, and return the paths."""
+    manifest = ArtifactManifest.model_validate_json(await bus.objects.get(started.artifacts))
+    form, roles = export_for_sites(manifest)
+    async with fetched_model(bus, started, number, artifacts=all_pretrained(), roles=roles) as model:
+        # Both can be about a single other site.
+        without_sites = replace(model, doubts=(), side_by_side=())
+        return await asyncio.to_thread(write_model, without_sites, folder, (form,))
 
 
 def _pack(paths: Sequence[Path], file: Path) -> None:

@@ -75,6 +75,8 @@ def _message_text(path: str, message: dict[str, Any]) -> str:
         case "/site/joined":
             counts = f", and sent its number of examples ({message['examples']:,})" if message.get("examples") else ""
             return f"{message['run']}: joined{counts}{_on_plan(message)}"
+        case "/site/rounds":
+            return f"{message['run']}: requested a round"
         case "/site/evaluations":
             return _scores_text(message["event"])
     return f"sent a message to {path}"

@@ -16,7 +16,7 @@ import httpx2
 from fedbus.agents.client.handshake import Socket
 from fedbus.agents.core.client_protocol.frames import parse_whole
 from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, UserJoined
-from fedbus.agents.core.schemas.real_users import SiteRuns, SiteStatus
+from fedbus.agents.core.schemas.real_users import RoundWish, SiteRuns, SiteStatus
 from fedbus.agents.runtime.gateway_connection import GatewayConnection, RequestRefusedError, patiently
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.disks import lacks_space
@@ -59,6 +59,10 @@ class SiteGateway(GatewayConnection):
             # The gateway has already recorded the site as absent, or the run is over.
             if error.status not in (HTTPStatus.CONFLICT, HTTPStatus.GONE):
                 raise
+
+    async def request_round(self, run: str, check: Check) -> None:
+        """Request the next round of a run. Raise RequestRefusedError with the status 409 while a round is open."""
+        await self._deliver("/site/rounds", RoundWish(run=run).model_dump_json().encode(), check)
 
     def record(self, path: str, message: object, about: Mapping[str, object] | None = None) -> None:
         """Write a message to the site's log, or raise so that it does not leave. ``about`` has further fields."""

@@ -14,13 +14,12 @@ from typing import NamedTuple
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.weights import has_small_backbone, small_model_roles, whole_model_roles
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.process.garbage import return_freed_memory
 from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.process.systems import shell_line
 from fedbus.tools.analysis.model_export import write_model
-from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
+from fedbus.tools.analysis.run_model import export_for_sites, fetched_model
 from fedbus.tools.sites.export import bus_with, with_own_grey_range
 from fedbus.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.tools.sites.run_feed import RunFeed
@@ -119,16 +118,13 @@ class ModelFolder:
         manifest = run.manifest
         if not isinstance(manifest, ArtifactManifest):
             raise ModelExportError("the run has no encoder")
-        # The site already has the 8-bit encoder, whose features the head is made for. The float32 encoder would be
-        # four times as large a download.
-        is_small = has_small_backbone(manifest)
-        roles = small_model_roles(manifest) if is_small else whole_model_roles(manifest)
+        form, roles = export_for_sites(manifest)
         files = [manifest.files[role].ref for role in roles]
         bus = bus_with(events, run, [run.started.artifacts, run.started.dataset, published.model, *files])
 
         async def write() -> None:
             async with fetched_model(bus, run.started, published.round, roles=roles) as model:
                 described = replace(with_own_grey_range(model, run), own_scores=version.scores)
-                write_model(described, self._folder, [ExportFormat.INT8 if is_small else ExportFormat.ONNX])
+                write_model(described, self._folder, [form])
 
         asyncio.run(write())

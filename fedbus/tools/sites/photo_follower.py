@@ -2,6 +2,7 @@
 
 Such a run stays open for days, while photos and labels come. Passing photos through the encoder can take an hour. The
 site's client trains one task at a time, so a task must not wait for that: it goes back, and comes again afterwards.
+If the round has gone on without a site that has never sent sums, the site requests one for itself.
 """
 
 from __future__ import annotations
@@ -12,10 +13,12 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from http import HTTPStatus
 
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.schemas.events import MAX_JOINS, ModelPublished, SiteEvaluation, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.real_users import PROBLEMS
+from fedbus.agents.runtime.gateway_connection import RequestRefusedError
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import number_of
 from fedbus.tools.sites.consent import DECISION_EVERY_S, Consent
@@ -73,6 +76,8 @@ class PhotoFollower:
         """Set when a task needs another reading."""
         self._read = asyncio.Event()
         """Set unless a reading is due or under way."""
+        self._may_request_after: int | None = 1
+        """The round that must have ended before the site requests one, or None once it has."""
         self._scored: ModelPublished | None = None
         """The model whose scores were last logged."""
         self._remarks: list[str] = []
@@ -99,6 +104,8 @@ class PhotoFollower:
             newest = self._feed.newest_model
             if self._wanted.is_set() or self._changes != self._site.data.changes:
                 await self._read_photos()
+            elif self._needs_own_round:
+                await self._request_round()
             elif newest and newest is not self._scored:
                 await self._score_up_to(newest)
             elif self._have_labels_settled():
@@ -163,6 +170,32 @@ class PhotoFollower:
             await self._send(answer)
             self._answer = answer
 
+    # The site's own round
+
+    @property
+    def _needs_own_round(self) -> bool:
+        """Whether the site has missed a round, could send its first sums now, and no round is open."""
+        if self._may_request_after is None or self._feed.has_sent_update or not self.is_ready:
+            return False
+        summary = self._feed.summary
+        return summary.is_between_rounds and summary.ended_round >= self._may_request_after
+
+    async def _request_round(self) -> None:
+        ended = self._feed.summary.ended_round
+        self._may_request_after = None
+        try:
+            await self._site.gateway.request_round(self._run, self._consent.check)
+        except RequestRefusedError as error:
+            if error.concerns_token:
+                raise
+            if error.status == HTTPStatus.CONFLICT:
+                # Somebody else was quicker.
+                self._may_request_after = ended + 1
+            elif error.status != HTTPStatus.GONE:
+                log.warning("%s: cannot request a round: %s", self._run, error.reason)
+        else:
+            log.info("%s: has missed the earlier rounds, and has requested one for its first sums", self._run)
+
     # Models
 
     async def _score_up_to(self, newest: ModelPublished) -> None:
@@ -171,7 +204,7 @@ class PhotoFollower:
         Scores need groups, and labels make better ones. So the base model waits for the first round too.
         """
         sent = None
-        # The gateway takes evaluations only in the order of their rounds.
+        # The evaluation of an earlier model may still wait for this site.
         for number, model in sorted(self._feed.unscored.items()):
             if number in (0, newest.round):
                 sent = await self._worker.do(f"scoring round {number}", partial(self._evaluation, number, model))

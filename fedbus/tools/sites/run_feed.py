@@ -21,9 +21,11 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     TaskAssigned,
     UpdateRejected,
+    UpdateSubmitted,
     UserEvaluated,
     UserJoined,
 )
+from fedbus.agents.core.views.status import RunSummary
 from fedbus.agents.runtime.gateway_connection import FeedEvent, GatewayConnection, patiently
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.schemas.envelope import Stored
@@ -56,6 +58,8 @@ class RunFeed:
         start_id: the id of that event.
         answer: the event with which the site has last joined, or has said why it does not.
         unscored: the models for which the coordinator has no evaluation of this site, by round.
+        has_sent_update: whether the coordinator has had an update of this site.
+        summary: how far the run has got.
         caught_up: is set when the events that were stored at the start are read.
         changed: is set after each event. The one task that waits for it clears it.
     """
@@ -72,6 +76,8 @@ class RunFeed:
         self.newest_model: ModelPublished | None = None
         self.answer: UserJoined | None = None
         self.unscored: dict[int, Ref] = {}
+        self.has_sent_update = False
+        self.summary = RunSummary()
         self.caught_up = asyncio.Event()
         self.changed = asyncio.Event()
         self._arrival = asyncio.Event()
@@ -158,6 +164,7 @@ class RunFeed:
         """Store a new event, update the attributes, and wake the waiting tasks."""
         self.events.restore(stored)
         self._newest_id = stored.event.id
+        self.summary.fold(stored)
         data = stored.event.data
         # The site has to score the base model and each new one. Its feed has no evaluations or rejections of other
         # sites, so ``UserEvaluated`` means that the coordinator has this site's result for that round.
@@ -173,6 +180,8 @@ class RunFeed:
                 self.answer = data
             case UserEvaluated():
                 self.unscored.pop(data.round, None)
+            case UpdateSubmitted():
+                self.has_sent_update = True
             case UpdateRejected():
                 self.log_rejection(data.round, data.code, data.reason)
             case RunFinished():

@@ -11,10 +11,12 @@ from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.core.schemas.real_users import LEAVING, PROBLEMS, REFUSED_VERSIONS, SiteState
 from fedbus.agents.core.schemas.run_config import default_decay
 from fedbus.bus.client import Bus
-from fedbus.data.wording import number_of
+from fedbus.data.wording import number_of, some_of
 from fedbus.tools.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.tools.views.refusals import refusal_of
 from fedbus.tools.views.run import RunView
+
+_NAMED_OWNERS = 10
 
 
 async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
@@ -26,6 +28,8 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
     reasons = {name: _why_absent(view, name, states.get(name)) for name in view.awaited_users}
     absent = [name for name, reason in reasons.items() if reason]
     lines = [f"waiting for {name}: {reasons[name]}" for name in absent]
+    if view.has.rounds_on_request:
+        lines = _lines_on_owners(view, {name: reasons[name] for name in absent}, states)
     if refusal := refusal_of(view):
         return [*lines, *refusal]
     if not absent:
@@ -42,11 +46,38 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
             "with secure aggregation, a round needs each site of the newest model; "
             f"to make the next one without {missed[0]}: fedbus site revoke {missed[0]}"
         )
+    elif config.teaches_sites and not config.protection:
+        lines.append("a round goes on without the sites that are away, and their earlier sums stay in the model")
     elif len(others) >= needed:
         lines.append(f"the others go on without a site that has been away for {config.quorum.deadline_s:g} s")
     elif others and not config.share_min_count:
         budgets = [site for site in invited if site.site in others and site.budget]
         lines += _way_without(view, absent, others, budgets)
+    return lines
+
+
+def _lines_on_owners(view: RunView, reasons: Mapping[str, str], states: Mapping[str, SiteState]) -> list[str]:
+    """Return one line for all owners who are away, and one for those who have not approved. Neither is a fault."""
+    away = []
+    undecided = []
+    lines = []
+    for name, reason in reasons.items():
+        site = states.get(name)
+        joined = view.real_users[name].joined
+        problem = joined.problem if joined else None
+        is_welcome = site is not None and site.state != "revoked" and not site.version
+        if not (is_welcome and problem in (None, "undecided")):
+            lines.append(f"waiting for {name}: {reason}")
+        elif states[name].state == "away":
+            away.append(name)
+        else:
+            undecided.append(name)
+    if away:
+        how = "open their links, or run fedbus site join"
+        lines.append(f"waiting for owners to {how}: {some_of(away, _NAMED_OWNERS)}")
+    if undecided:
+        how = f"on their pages or with fedbus site approve {view.run}"
+        lines.append(f"waiting for owners to approve, {how}: {some_of(undecided, _NAMED_OWNERS)}")
     return lines
 
 

@@ -164,7 +164,7 @@ def no_round(run: str) -> Obstacle:
 
 def no_next_round(run: str, why_no_model: str) -> Obstacle:
     """Describe a run whose rounds come on request, between two of them."""
-    problem = why_no_model or "its model is ready, and it waits for the next round"
+    problem = why_no_model or "it waits for the next round, which an owner in a browser can start too"
     advice = "try again" if why_no_model else "once the owners have corrected labels, make the next model"
     return Obstacle(kind="start", problem=problem, advice=advice, command=f"fedbus round start {run}")
 

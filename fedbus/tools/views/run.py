@@ -36,7 +36,7 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.fits import FitResult
-from fedbus.agents.core.schemas.real_users import EXCUSED
+from fedbus.agents.core.schemas.real_users import EXCUSED, NO_NEW_SUMS
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_rounds, name_of, rounds_in
 from fedbus.agents.core.views.result import RunResult, is_chosen, result_model, result_of, result_round
@@ -310,9 +310,11 @@ class RunView(RunPhase):
 
     @property
     def why_no_new_model(self) -> str:
-        """Why the last round before the run became idle has made no model, or an empty text."""
+        """Why the last round before the run became idle has made no model. Empty if it has, or if nobody was there."""
         failed = self.rounds[self.ended_round].rules.failed if self.is_idle else None
-        return f"round {failed.round} has made no model: {failed.reason}" if failed else ""
+        if failed is None or failed.reason == NO_NEW_SUMS:
+            return ""
+        return f"round {failed.round} has made no model: {failed.reason}"
 
     @property
     def result_round(self) -> int:

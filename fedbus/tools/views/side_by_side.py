@@ -9,11 +9,18 @@ from pydantic import Field
 
 from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.schemas.side_by_side import PooledSideBySide, SideBySide
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 from fedbus.tools.views.real_user import RealUserView
 from fedbus.tools.views.run import RunView
 
 NOT_SCORED = "it has not scored this model yet"
+
+
+class EarlierScores(Frozen):
+    """The scores that a site has sent for the model of an earlier round."""
+
+    round: int
+    counts: SideBySide
 
 
 class SideBySideResult(Frozen):
@@ -23,6 +30,7 @@ class SideBySideResult(Frozen):
     pooled: tuple[PooledSideBySide, ...] = Field(description="a sum for each measure, once all sites have answered")
     sites: dict[str, SideBySide]
     without_scores: dict[str, str] = Field(description="why each of the other sites has none")
+    earlier: dict[str, EarlierScores] = optional({}, "the latest scores of those of them that have any")
     unconfirmed: tuple[str, ...] = Field(description="the classes that nobody has given to a photo")
 
 
@@ -43,6 +51,7 @@ def side_by_side_of(view: RunView) -> SideBySideResult | None:
         pooled=pooled,
         sites=sites,
         without_scores={user.user: _why_no_scores(user, number) for user in others},
+        earlier={user.user: latest for user in others if (latest := _latest_scores(user))},
         unconfirmed=tuple(view.class_name(index) for index in head.unconfirmed) if head else (),
     )
 
@@ -51,6 +60,14 @@ def site_counts(view: RunView, number: int) -> dict[str, SideBySide]:
     """Return the counts of each site that has sent some for the model of a round."""
     answers = {name: user.evaluations.get(number) for name, user in view.real_users.items()}
     return {name: answer.side_by_side for name, answer in answers.items() if answer and answer.side_by_side}
+
+
+def _latest_scores(user: RealUserView) -> EarlierScores | None:
+    """Return the site's newest scores of a round's model. Owners come on different days, so few score the newest."""
+    for number, answer in sorted(user.evaluations.items(), reverse=True):
+        if number and answer.side_by_side:
+            return EarlierScores(round=number, counts=answer.side_by_side)
+    return None
 
 
 def _why_no_scores(user: RealUserView, number: int) -> str:

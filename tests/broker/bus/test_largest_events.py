@@ -215,7 +215,7 @@ FIT_ANSWER = fits.FitAnswer(
 REAL_USER = {"examples": results.LARGEST_COUNT, "problem": "unreadable_column"}
 SPECIAL: dict[str, dict[str, Any]] = {
     "run.started": {"base_model": REF, "head": FIRST_HEAD},
-    "round.started": {"base_model": REF},
+    "round.started": {"base_model": REF, "by": ALL_SITES[0], "sites": ALL_SITES},
     "round.planned": {"base_model": REF},
     "update.submitted": {"base_model": "f" * 64},
     "model.published": {"model": REF},

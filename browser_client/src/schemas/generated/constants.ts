@@ -9,8 +9,8 @@ export const NAME = /^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$/;
 export const ROLES = ['watch', 'train', 'admin'] as const;
 /** The kinds of things to which a token can have a right. */
 export const KINDS = ['list', 'outline', 'results', 'report', 'activity', 'monitoring', 'scores', 'tasks', 'inputs',
-  'models', 'examples', 'states', 'photos', 'exports', 'site figures', 'plan results', 'summaries', 'site paths',
-  'research paths', 'helper paths', 'administration'] as const;
+  'models', 'examples', 'states', 'photos', 'exports', 'model files', 'site figures', 'plan results', 'summaries',
+  'site paths', 'research paths', 'helper paths', 'administration'] as const;
 /** Codes of the message `error`. */
 export const ERROR_CODES = ['hello', 'token', 'role', 'token_full', 'too_many_failures', 'name_taken', 'version',
   'full', 'away', 'shut_out', 'twice', 'too_many', 'bad_message', 'too_large', 'bad_chunk', 'bad_offset',

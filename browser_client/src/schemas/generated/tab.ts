@@ -10,7 +10,7 @@ export const MAX_TAB_PHOTOS = 20_000;
 export const Refusal = record({
   problem: literal('missing_column', 'unreadable_column', 'other_unit', 'unknown_class', 'unfit_data', 'no_labels',
     'other_code', 'code_failed', 'code_timeout', 'wrong_shape', 'not_finite', 'too_large', 'unprotected', 'other_run',
-    'failed', 'away', 'revoked', 'kept', 'too_few', 'few_labels', 'no_evaluate', 'one_class', 'no_events',
+    'failed', 'away', 'busy', 'revoked', 'kept', 'too_few', 'few_labels', 'no_evaluate', 'one_class', 'no_events',
     'negative_time', 'few_rows', 'few_cases', 'few_persons', 'many_steps', 'refused_step', 'needs_noise', 'no_budget',
     'own_noise', 'small_cells', 'last_only', 'too_noisy', 'unapproved', 'outdated', 'undecided', 'declined',
     'held_back', 'inexact', 'few_photos'),

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import LOSS, Measure
+from fedbus.agents.core.schemas.real_users import NO_NEW_SUMS, PROBLEMS
 from fedbus.agents.core.schemas.results import LEFT_OUT, Score
 from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.metric import epsilon_text
@@ -41,7 +42,7 @@ def pooled_table(report: RunReport) -> TextTable:
 def _side_by_side_rounds(report: RunReport) -> TextTable:
     """Return a row for each round and measure, because accuracy and agreement do not add up."""
     rows = []
-    for model in report.rounds:
+    for model in report.rounds[-MAX_ROUNDS:]:
         first, *further = [count_cells(pool) for pool in model.side_by_side] or [(NONE,) * len(POOL_HEADINGS)]
         rows.append((str(model.round), *first, _updates_cell(model, report.users), _seconds_cell(model)))
         rows += [(str(model.round), *cells, "", "") for cells in further]
@@ -97,7 +98,7 @@ def _scored_by_cell(model: RoundReport, sites: int) -> str:
 
 
 def _updates_cell(model: RoundReport, sites: int) -> str:
-    if model.failed:
+    if model.failed and model.failed != NO_NEW_SUMS:
         return "failed"
     return f"{model.updates_accepted}/{sites}" if model.round else NONE
 
@@ -196,7 +197,9 @@ def absences(report: RunReport) -> Iterator[str]:
             yield f"{site.user} has no scores: {site.why_no_scores}"
         rounds_by_reason: dict[str, list[str]] = {}
         for number, reason in site.excused.items():
-            if reason != in_notes:
+            # Owners who label photos are away in most rounds.
+            is_routine = compared is not None and reason == PROBLEMS["away"]
+            if reason != in_notes and not is_routine:
                 rounds_by_reason.setdefault(reason, []).append(str(number))
         for reason, rounds in rounds_by_reason.items():
             noun = "rounds" if len(rounds) > 1 else "round"

@@ -177,6 +177,8 @@ def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     quorum = config.quorum
     if config.rounds_on_request and config.protection:
         rows["quorum"] = f"at least {config.protection.min_users} sites, and all that are in the newest model"
+    elif config.rounds_on_request:
+        rows["quorum"] = f"{quorum.fraction:.0%}; a site that is away keeps its earlier sums"
     elif quorum.fraction < 1:
         rows["quorum"] = f"{quorum.fraction:.0%}; a site is excused after {quorum.deadline_s:g} s away"
     else:
@@ -197,10 +199,14 @@ async def _for_teacher(bus: EventBus, summary: ListedRun, rows: dict[str, str]) 
     # Import them here, because they take long and other runs do not need them.
     from fedbus.agents.core.views.side_by_side import pooled_text
     from fedbus.tools.views.run import RunView
-    from fedbus.tools.views.side_by_side import side_by_side_of
 
-    result = side_by_side_of(RunView.of(await events_so_far(bus, summary.started.run)))
-    scores = "\n".join(map(pooled_text, result.pooled)) if result else ""
+    view = RunView.of(await events_so_far(bus, summary.started.run))
+    # Nobody may have been there to score the newest model.
+    scored = [round_.evaluation for number, round_ in sorted(view.rounds.items()) if number and round_.evaluation]
+    scores = ""
+    if scored:
+        of_round = "" if scored[-1].round == view.newest_model_round else f"round {scored[-1].round}: "
+        scores = "\n".join(of_round + pooled_text(pool) for pool in scored[-1].side_by_side)
     del rows[summary.has.metric.name]
     return rows | {"scores": scores or "none yet"}
 

@@ -25,7 +25,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.measures import ACCURACY, LOSS
-from fedbus.agents.core.schemas.real_users import EXCUSED
+from fedbus.agents.core.schemas.real_users import EXCUSED, NO_NEW_SUMS
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.core.views.metric import criterion_text, leading_measure
@@ -58,6 +58,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return _start_line(data, view)
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
+        case UserJoined(problem="undecided") as data if view.has.rounds_on_request:
+            return f"{data.user} waits for its owner's approval, on its page or with: fedbus site approve {data.run}"
         case UserJoined(problem="undecided") as data:
             return f"{data.user} waits for its operator's approval: fedbus site approve {data.run}"
         case UserJoined(problem="inexact") as data if view.has.study:
@@ -70,6 +72,11 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         # Round 0 is the teacher itself, and the scores of round 1 repeat it.
         case ModelEvaluated(round=0) | EvaluationFailed(round=0) | UserEvaluated(round=0) if view.has.side_by_side:
             return None
+        # Most owners are away most of the time.
+        case UserEvaluated(problem="away" | "undecided") if view.has.rounds_on_request:
+            return None
+        case RoundFailed() as data if data.reason == NO_NEW_SUMS:
+            return f"round {data.round}: {data.reason}"
         case UserEvaluated() as data if data.user in view.real_users:
             return _real_user_line(data, view)
         # This special rejection concerns no update. It gives up the task of an absent site.
@@ -182,7 +189,8 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
     """Return the line of an event in a live display, or ``None`` if the display leaves the event out."""
     match stored.event.data:
         case RoundStarted() as data:
-            return f"round {data.round} started"
+            by = f" by {data.by}" if data.by else ""
+            return f"round {data.round} started{by}"
         # Anybody may take a place, so the number of places does not show who will take part.
         case RoundPlanned() as data if not view.has.places:
             # An asynchronous round may assign no new tasks, and wait for those that are carried over.

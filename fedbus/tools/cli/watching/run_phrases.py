@@ -33,8 +33,8 @@ def result_text(view: RunView) -> str:
 def steps_after_a_round(run: str) -> tuple[str, ...]:
     """Return the lines on how to continue a run whose sites label their own photos."""
     return (
-        "each owner can correct labels on the page that the site's log names; about ten help most",
-        "you cannot see whether they have, so ask them",
+        "each owner can correct labels on the site's page; about ten help most",
+        "a site in a browser then makes a model itself; ask the owners of other sites whether they are done",
         f"then make the next model with: fedbus round start {run}",
         f"each site gets every model; to get the newest one here: fedbus model export {run} -o model",
     )

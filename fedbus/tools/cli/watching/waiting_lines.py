@@ -8,9 +8,9 @@ from __future__ import annotations
 from datetime import datetime
 from statistics import fmean
 
-from fedbus.data.wording import first_of, number_of
+from fedbus.data.wording import first_of, number_of, some_of
 from fedbus.tools.cli.watching.run_phrases import SHOWN_USERS, noun_of
-from fedbus.tools.status.needs import awaited_helpers
+from fedbus.tools.status.needs import awaited_helpers, collecting_round
 from fedbus.tools.views.pace import about, time_left
 from fedbus.tools.views.round import RoundView
 from fedbus.tools.views.run import RunView
@@ -47,10 +47,14 @@ def waiting_line(view: RunView) -> str:
         return f"{line}, {number_of(view.photos_seen, 'photos')} seen" if view.photos_seen else line
     if lines := awaited_helpers(view):
         return "; ".join(lines.values())
+    if view.has.rounds_on_request and (round_ is None or view.is_idle):
+        return f"waiting for owners to send, or for: fedbus round start {view.run}"
     if round_ is None:
         return f"waiting for its first round; start it with: fedbus round start {view.run}"
-    if view.is_idle:
-        return f"waiting for the next round; start it with: fedbus round start {view.run}"
+    if view.has.rounds_on_request and (open_round := collecting_round(view)):
+        missing = number_of(open_round.quorum - open_round.counted, "more sites" if open_round.counted else "sites")
+        owners = some_of(list(view.awaited_users), SHOWN_USERS)
+        return f"waiting for owners: round {open_round.number} needs the sums of {missing}, and asks {owners}"
     if lines := awaited_users(view):
         return first_of(list(lines.values()), SHOWN_USERS, "; ")
     return _phase_line(view, round_, has_stop_rule=view.started.config.has_stop_rule)

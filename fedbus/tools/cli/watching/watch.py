@@ -115,6 +115,8 @@ async def watch(
                     console.print(line, soft_wrap=True)
             if display.view.why_no_new_model:
                 print_notice(str(no_next_round(run, display.view.why_no_new_model)))
+            elif display.view.is_idle and not display.view.newest_model_round:
+                console.print(f"{run} has no model yet, and waits for owners", soft_wrap=True)
             elif display.view.is_idle:
                 ready = f"the model of round {display.view.newest_model_round} is ready, and {run} stays open"
                 console.print(ready, *steps_after_a_round(run), sep="\n", soft_wrap=True)

@@ -91,7 +91,7 @@ async def test_the_advised_run_has_the_remaining_rounds_at_their_learning_rates(
 @pytest.mark.parametrize(
     ("masked", "states", "way"),
     [
-        (False, {"lyon": "away", "oslo": "away"}, "the others go on"),
+        (False, {"lyon": "away", "oslo": "away"}, "earlier sums stay"),
         (False, dict.fromkeys(taught_run.SITES, "away"), "the sums of 1 site$"),
         (True, {"lyon": "away"}, "fedbus site revoke lyon$"),
         (True, {"lyon": "revoked"}, "the others go on"),
@@ -121,3 +121,15 @@ async def test_sites_with_too_few_photos_are_awaited_only_if_the_others_are_too_
     view = RunView.of(run.stream.events)
     assert view.awaited_users.keys() == set(taught_run.SITES) - (set() if is_awaited else few)
     assert bool(await absent_users(Directory(graz="connected"), view)) == is_awaited
+
+
+async def test_owners_who_are_away_or_undecided_share_a_line_each():
+    run = taught_run.TaughtRun()
+    run.round(1)
+    for site in ("graz", "lyon"):
+        run.says(site, "undecided")
+    directory = Directory(bern="away", graz="connected", lyon="away", oslo="revoked")
+    revoked, away, undecided, _ = await absent_users(directory, RunView.of(run.stream.events))
+    assert "fedbus site invite oslo" in revoked
+    assert re.fullmatch("waiting for owners to open their links.*: bern, lyon", away)
+    assert re.fullmatch("waiting for owners to approve.*: graz", undecided)
