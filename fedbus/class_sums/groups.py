@@ -13,9 +13,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.matrices import product
 from fedbus.agents.core.learning.class_sums import ClassSums, unit_rows
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.agents.core.learning.matrices import product
 from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
 
 Indices = NDArray[np.intp]

@@ -11,8 +11,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.matrices import matrices, product
 from fedbus.agents.core.labels.similarity import Floats, Indices
+from fedbus.agents.core.learning.matrices import matrices, product
 
 Mask = NDArray[np.bool_]
 _NOISE = 0.1

@@ -14,7 +14,7 @@ from itertools import batched
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.matrices import matrices, product
+from fedbus.agents.core.learning.matrices import matrices, product
 
 Floats = NDArray[np.float32]
 Indices = NDArray[np.intp]

@@ -12,6 +12,7 @@ import math
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
+from fedbus.agents.core.learning.matrices import matrices
 
 _SLICE_BITS = 20
 """Bits of the whole numbers into which ``product`` splits its factors.
@@ -67,7 +68,7 @@ def product(left: Floats, right: Floats) -> Floats:
     for depth in reversed(range(_SLICES)):
         total /= 2**_SLICE_BITS
         for index in range(depth + 1):
-            total += left_slices[index] @ right_slices[depth - index].T
+            total += matrices().product(left_slices[index], right_slices[depth - index].T)
     return total * left_scales * right_scales.T
 
 

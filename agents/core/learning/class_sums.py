@@ -10,6 +10,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from fedbus.agents.core.learning.limits import FRACTION_BITS
+from fedbus.agents.core.learning.matrices import product
 from fedbus.agents.core.schemas.photo_labels import WHOLE_WEIGHT
 from fedbus.bus.errors import FedbusError
 
@@ -75,7 +76,7 @@ class ClassSums:
         rows = np.asarray(features, np.float64)
         units = unit_rows(rows)
         totals = weights.sum(axis=1)
-        gram = units.T @ (units * totals[:, None]) if with_gram else None
+        gram = product(units.T, units * totals[:, None]) if with_gram else None
         return cls(weights.sum(axis=0), weights.T @ units, float(totals @ lengths_of(rows)), gram)
 
     @classmethod

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from fedbus.agents.core.labels.matrices import Matrices, matrices
+from fedbus.agents.core.learning.matrices import Matrices, matrices
 
 tab, plain = matrices(), Matrices()
 random = np.random.default_rng(0)

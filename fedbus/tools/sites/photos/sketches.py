@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.matrices import product
+from fedbus.agents.core.learning.matrices import product
 from fedbus.class_sums.groups import Indices
 
 Sketches = NDArray[np.uint8]

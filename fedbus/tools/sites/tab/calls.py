@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel
 
+from fedbus.agents.core.learning.matrices import product
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.photos.sketches import SKETCH_SIZE
@@ -96,7 +97,7 @@ class Calls:
 
     def on_predict(self, json: str, model: bytes, features: bytes) -> Result:
         """Return the best class of each photo as int32, and the probabilities [photos, classes] as float32."""
-        logits = self._rows(features) @ self._site.run.head_of(model).T
+        logits = product(self._rows(features), self._site.run.head_of(model).T)
         odds = np.exp(logits - logits.max(axis=1, keepdims=True))
         probabilities = odds / odds.sum(axis=1, keepdims=True)
         return None, [logits.argmax(axis=1).astype("<i4").tobytes(), probabilities.astype("<f4").tobytes()]

@@ -7,7 +7,7 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.matrices import Doubles, Matrices, use_matrices
+from fedbus.agents.core.learning.matrices import Doubles, Matrices, use_matrices
 
 _ROWS_AT_ONCE = 128
 """A browser changes to optimized code only between two calls."""
