@@ -27,6 +27,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.runtime.address import PROCESS_HEADER
 from fedbus.class_sums.taught import TaughtSums
 from tests.broker.gateway.conftest import Talk
 from tests.commands.conftest import Shell
@@ -37,6 +38,8 @@ from tests.support.photo_sites import CLASSES
 pytestmark = pytest.mark.large
 RUN = "parts"
 PHOTOS = 30
+SAME_PROCESS = {PROCESS_HEADER: "tab"}
+"""Otherwise a tab that comes back at once would find its seat taken."""
 
 
 @dataclass
@@ -46,7 +49,7 @@ class Tab:
     talk: Talk
 
     async def post(self, path: str, **body: object) -> httpx2.Response:
-        return await self.http.post(f"/site/{path}?protocol={PROTOCOL_VERSION}", json=body)
+        return await self.http.post(f"/site/{path}?protocol={PROTOCOL_VERSION}", json=body, headers=SAME_PROCESS)
 
     async def join(self, **fields: object) -> None:
         (await self.post("joined", run=RUN, user=self.site, **fields)).raise_for_status()
@@ -73,7 +76,8 @@ class Tab:
 @contextlib.asynccontextmanager
 async def tab_of(federation: PhotoFederation, site: str) -> AsyncIterator[Tab]:
     token = federation.tokens[site]
-    async with federation.http(token) as http, connect(f"{federation.url.replace('http', 'ws', 1)}/ws") as socket:
+    url = f"{federation.url.replace('http', 'ws', 1)}/ws"
+    async with federation.http(token) as http, connect(url, additional_headers=SAME_PROCESS) as socket:
         talk = Talk(socket)
         await talk.send(Hello(protocol=PROTOCOL_VERSION, token=token, client=site, engine="browser", class_sums=True))
         assert (await talk.receive()).type == "welcome"
@@ -82,7 +86,7 @@ async def tab_of(federation: PhotoFederation, site: str) -> AsyncIterator[Tab]:
 
 async def test_each_owner_gets_a_model_at_once_and_one_who_vanishes_blocks_nobody(shell: Shell) -> None:
     federation = await PhotoFederation.with_photos(shell, bern=(), lyon=(), zurich=())
-    await federation.teach(RUN)
+    await federation.teach(RUN, "--rounds", "20")
     (started,) = await federation.until(RUN, RunStarted)
 
     async with tab_of(federation, "bern") as bern, tab_of(federation, "zurich") as zurich:
@@ -107,6 +111,7 @@ async def test_each_owner_gets_a_model_at_once_and_one_who_vanishes_blocks_nobod
         assert await zurich.request() == 202
         await zurich.answer(started)
         assert (await federation.model(RUN, 4)).head.sites == ("bern", "zurich")
+        assert await zurich.request() == 429
         archive = ZipFile(io.BytesIO((await zurich.http.get(f"/runs/{RUN}/rounds/1/model.zip")).content))
     assert "inference.onnx" in archive.namelist()
     assert "90.0%" not in archive.read("README.md").decode()

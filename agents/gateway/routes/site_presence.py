@@ -11,7 +11,9 @@ import contextlib
 import logging
 import time
 from collections import Counter
+from collections.abc import Mapping
 from datetime import UTC, datetime
+from functools import partial
 from typing import Literal
 
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen, UpdateRejected, UserEvaluated
@@ -134,12 +136,12 @@ class SitePresence:
                         if state.summary:
                             self.summaries[state.site] = state.summary
 
-    def _why_absent(self, site: str, deadline_s: float) -> Problem | None:
+    def _why_absent(self, invited: Mapping[str, bool], site: str, deadline_s: float) -> Problem | None:
         """Return why a run need not wait for a site: its token has ended, or it was away for ``deadline_s`` seconds.
 
         Return None if the run has to wait. Only time in which reports arrived counts as time away.
         """
-        if self._invited().get(site) is False:
+        if invited.get(site) is False:
             return "revoked"
         # The absence begins at the site's last sighting, or when reports resumed if that is later. It ends at the
         # newest report and not now, so it stops growing while the broker is down. It must last at least ``RECENT_S``,
@@ -153,10 +155,14 @@ class SitePresence:
     async def _excuse(self) -> None:
         """Publish an excuse for each message that an absent site owes. After a failure, the next call tries again."""
         runs = self._driver.runs.attendance.values()
-        excuses = [excuse for run in runs for excuse in run.excuses(self._why_absent, time.monotonic())]
+        if not runs:
+            return
+        invited = self._invited()
+        why_absent = partial(self._why_absent, invited)
+        excuses = [excuse for run in runs for excuse in run.excuses(why_absent, time.monotonic())]
         for event in excuses:
             try:
-                if await self._misses_revocation(event):
+                if invited.get(event.user) and await self._misses_revocation(event):
                     continue
                 # After a conflict, the site's own release counts, or the excuse of another gateway.
                 with contextlib.suppress(ConflictingEventError):
@@ -167,7 +173,7 @@ class SitePresence:
 
     async def _misses_revocation(self, excuse: UpdateRejected | UserEvaluated) -> bool:
         """Return whether the site was revoked after the last look at the tokens. Its sums would stay in the model."""
-        if not isinstance(excuse, UpdateRejected) or not self._invited().get(excuse.user):
+        if not isinstance(excuse, UpdateRejected):
             return False
         try:
             records = await self._bus.tokens.all()

@@ -37,6 +37,8 @@ TASK_WAITS_S = 10.0
 """Seconds for which a task waits until new photos are read."""
 LABELS_SETTLE_S = 10.0
 """Seconds without a further label after which the log sums them up. A round does not wait for that."""
+MAX_REQUESTS = 3
+"""Most rounds that a site requests for its first sums. One is enough, unless the site is away or slow in it."""
 log = logging.getLogger(__name__)
 
 
@@ -76,8 +78,9 @@ class PhotoFollower:
         """Set when a task needs another reading."""
         self._read = asyncio.Event()
         """Set unless a reading is due or under way."""
-        self._may_request_after: int | None = 1
-        """The round that must have ended before the site requests one, or None once it has."""
+        self._requests_left = MAX_REQUESTS
+        self._requested_round = 0
+        """The round that the site has last tried to request."""
         self._scored: ModelPublished | None = None
         """The model whose scores were last logged."""
         self._remarks: list[str] = []
@@ -175,25 +178,24 @@ class PhotoFollower:
     @property
     def _needs_own_round(self) -> bool:
         """Whether the site has missed a round, could send its first sums now, and no round is open."""
-        if self._may_request_after is None or self._feed.has_sent_update or not self.is_ready:
+        if not self._requests_left or self._feed.has_sent_update or not self.is_ready:
             return False
         summary = self._feed.summary
-        return summary.is_between_rounds and summary.ended_round >= self._may_request_after
+        return summary.is_between_rounds and summary.ended_round >= self._requested_round
 
     async def _request_round(self) -> None:
-        ended = self._feed.summary.ended_round
-        self._may_request_after = None
+        self._requested_round = self._feed.summary.ended_round + 1
         try:
             await self._site.gateway.request_round(self._run, self._consent.check)
         except RequestRefusedError as error:
             if error.concerns_token:
                 raise
-            if error.status == HTTPStatus.CONFLICT:
-                # Somebody else was quicker.
-                self._may_request_after = ended + 1
-            elif error.status != HTTPStatus.GONE:
-                log.warning("%s: cannot request a round: %s", self._run, error.reason)
+            # After a conflict, somebody else was quicker, and the site tries again when that round has ended.
+            if error.status != HTTPStatus.CONFLICT:
+                self._requests_left = 0
+                log.info("%s: cannot request a round: %s", self._run, error.reason)
         else:
+            self._requests_left -= 1
             log.info("%s: has missed the earlier rounds, and has requested one for its first sums", self._run)
 
     # Models

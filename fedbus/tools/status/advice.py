@@ -162,6 +162,12 @@ def no_round(run: str) -> Obstacle:
     return Obstacle(kind="start", problem="no round was started", advice="start the first", command=command)
 
 
+def no_owner(run: str) -> Obstacle:
+    """Describe a run whose rounds come on request, before the first."""
+    problem = "it waits for an owner to send from a browser"
+    return Obstacle(kind="start", problem=problem, advice="or ask all sites", command=f"fedbus round start {run}")
+
+
 def no_next_round(run: str, why_no_model: str) -> Obstacle:
     """Describe a run whose rounds come on request, between two of them."""
     problem = why_no_model or "it waits for the next round, which an owner in a browser can start too"

@@ -147,7 +147,7 @@ class Diagnosis:
         if self.liveness.seconds_since(view.last_at) < self.grace_s:
             return waits
         if waits_for_first_round(view):
-            return [advice.no_round(view.run)]
+            return [advice.no_owner(view.run) if view.has.rounds_on_request else advice.no_round(view.run)]
         # Helpers and sites connect to a gateway. Without one, their absence is not their fault.
         if self.liveness.present(GATEWAY):
             waits += [advice.awaited_helper(name, line) for name, line in awaited_helpers(view).items()]

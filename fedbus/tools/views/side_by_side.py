@@ -45,13 +45,14 @@ def side_by_side_of(view: RunView) -> SideBySideResult | None:
     # Some readers get only the pooled figures.
     with_scores = {*sites, *(site for pool in pooled for site in pool.users)}
     others = [user for name, user in view.real_users.items() if name not in with_scores]
+    latest = {user.user: _latest_scores(user) for user in others}
     head = round_.rules.published.head if round_.rules.published else None
     return SideBySideResult(
         round=number,
         pooled=pooled,
         sites=sites,
         without_scores={user.user: _why_no_scores(user, number) for user in others},
-        earlier={user.user: latest for user in others if (latest := _latest_scores(user))},
+        earlier={name: scores for name, scores in latest.items() if scores},
         unconfirmed=tuple(view.class_name(index) for index in head.unconfirmed) if head else (),
     )
 

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from fedbus.agents.core.rounds.aggregation import RoundAggregation, RunAggregation
+from fedbus.agents.core.rounds.standing_updates import StandingRound
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import attempt_of, is_attempt_of_stream
 from fedbus.agents.core.schemas.events import (
@@ -125,6 +126,8 @@ class AggregatorReplay:
             return aggregation.state
         state = RoundAggregation(self.run.started, closed.round).state
         state.outlier_rule = aggregation.state.outlier_rule
+        if isinstance(state, StandingRound) and isinstance(aggregation.state, StandingRound):
+            state.earlier = aggregation.state.earlier
         is_asynchronous = self.run.started.config.asynchronous is not None
         for stored in self._events.get(aggregation, ()):
             # In an asynchronous run, ``through`` limits only the updates, so later events such as ``round.planned``

@@ -202,7 +202,7 @@ async def _for_teacher(bus: EventBus, summary: ListedRun, rows: dict[str, str]) 
 
     view = RunView.of(await events_so_far(bus, summary.started.run))
     # Nobody may have been there to score the newest model.
-    scored = [round_.evaluation for number, round_ in sorted(view.rounds.items()) if number and round_.evaluation]
+    scored = [round_.evaluation for _, round_ in sorted(view.rounds.items()) if round_.evaluation]
     scores = ""
     if scored:
         of_round = "" if scored[-1].round == view.newest_model_round else f"round {scored[-1].round}: "
