@@ -18,7 +18,7 @@ import { readStudy } from './study';
 import { TaskSocket } from './task_socket';
 
 const LAST_STUDY = 'study';
-/** Stands for the start of a run in the log, while there is no run. */
+/** The log's key for messages that belong to no run. */
 const NO_RUN = '';
 const NO_RUN_YET = 'The coordinator has not asked for anything yet. This page goes on by itself once that happens.';
 const NO_TEACHER = 'it needs other data than unlabelled photos, and so a site that runs Python';

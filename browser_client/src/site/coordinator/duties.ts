@@ -1,4 +1,4 @@
-/** Keeps up the duties of a run. Each has a loop of its own, so that a slow download delays no withdrawal. */
+/** Keeps up the duties of a run. Each has a separate loop, so that a slow download cannot delay a withdrawal. */
 import { RefusalError } from '../../privacy/policy';
 import { messageOf } from '../../training/engine';
 import { type Changes, pauseAfter } from './changes';

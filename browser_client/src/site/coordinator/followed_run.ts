@@ -2,7 +2,7 @@
  * Takes a site through one run, as `fedbus/tools/sites/photo_follower.py` does.
  *
  * Each duty looks at the present situation, and does what is due. So a reload, an outage and a restored coordinator
- * need no steps of their own.
+ * need no special steps.
  */
 import type { ObjectStore } from '../../objects/store';
 import { RefusalError } from '../../privacy/policy';

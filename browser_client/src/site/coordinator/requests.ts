@@ -1,5 +1,5 @@
 /**
- * Sends a site's HTTP requests, and tells the gateway's answers from those of a proxy or a hotspot.
+ * Sends a site's HTTP requests, and separates the gateway's responses from those of a proxy or a hotspot.
  *
  * A request throws Refusal if the gateway does not serve this tab, and GatewayError if it refuses only this request.
  * After `isOutage`, another attempt may succeed.
@@ -100,7 +100,7 @@ export class Requests {
     this.fetchFrom = authorizedFetch(access.token);
   }
 
-  /** Return a response of success, whose body has yet to be read. */
+  /** Return a successful response with an unread body. */
   async open(path: string, query: Readonly<Record<string, string>>, signal: AbortSignal): Promise<Response> {
     const request = this.fetchFrom(this.#urlOf(path, query), { signal, cache: 'no-store' });
     return checked(within(SILENCE_MS, request));

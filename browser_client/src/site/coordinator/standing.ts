@@ -1,4 +1,4 @@
-/** Works out where a site stands in a run: what may leave, what it has to tell, and how far its labels have come. */
+/** Derives a site's state in a run: its permission to send, its answer to the run, and the progress of its labels. */
 import type { Photos, Scope } from './learner';
 import type { Facts, Origin } from './memory';
 import type { HeldSums, RunEvents } from './run_events';
@@ -48,7 +48,7 @@ export function answerOf(situation: Situation, told: string | null): string | nu
   if (lacksGroups(situation)) return 'held_back';
   if (photos === null || photos.arePassing) {
     if (told === 'few_photos' || told === 'held_back') return told;
-    // A pass can take an hour, and the round should go on. Joins are limited, so this is said only if one waits.
+    // A pass can take an hour, and the round should go on. Joins are limited, so this needs an open task.
     return photos !== null && situation.events?.owed ? 'held_back' : null;
   }
   return photos.areEnough ? null : 'few_photos';

@@ -18,7 +18,7 @@ export class SumsSender {
   /** The sums that were computed last. The task of a requested round gets them, unless labels have come since. */
   #computed: (Sums & Pick<Origin, 'digest'>) | null = null;
   #requests = 0;
-  /** The round that was requested last, and the open one for whose end the site has said that it waits. */
+  /** The last round that the gateway has granted, and the last open one during which it has refused a request. */
   #requested = 0;
   #awaited = 0;
 
@@ -87,7 +87,7 @@ export class SumsSender {
       throw new Error(`Your sums are not in the model: ${reason}. Send them again, or tell the coordinator.`);
     }
     try {
-      // While a round is open, the request tells the gateway that somebody waits for its end.
+      // While a round is open, a request makes the gateway end it sooner.
       if (!(await this.run.post('site/rounds', JSON.stringify({ run: this.run.study.run }), isWanted))) return;
       this.#requests += 1;
       this.#requested = next;

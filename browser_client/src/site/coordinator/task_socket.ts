@@ -13,7 +13,7 @@ import type { Packed } from './packing';
 import { refusalOf, type Requests } from './requests';
 import type { Log } from './sent_log';
 
-/** Milliseconds between two ticks where there are no workers. */
+/** Milliseconds between two ticks in Node.js, which lacks web workers. */
 const TICK_MS = 250;
 const OTHER_RUN = 'this tab takes part in another run';
 
