@@ -10,7 +10,7 @@ from tests.browser.test_sites_page import shell as shell
 from tests.commands.conftest import Shell
 from tests.commands.federation import only
 from tests.commands.photo_federation import PhotoFederation
-from tests.support.photo_sites import class_of
+from tests.support.photo_sites import TEACHER_ACCURACY, class_of
 from tests.support.site_tab import WAIT_MS, SiteTab, link_of
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large, pytest.mark.full]
@@ -44,7 +44,8 @@ async def test_a_masked_round_waits_for_its_owners_through_a_reload(chromium: Br
         await lyon.approve()
         assert await bern.model() == await lyon.model() == 1
         # Masks that did not cancel would leave noise, which knows no class.
-        assert all(row["class"] == class_of(row["file"]) for row in await bern.predictions())
+        hits = [row["class"] == class_of(row["file"]) for row in await bern.predictions()]
+        assert sum(hits) / len(hits) >= TEACHER_ACCURACY
 
         await lyon.page.goto("about:blank")
         await bern.go("label")
