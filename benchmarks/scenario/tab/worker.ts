@@ -4,6 +4,7 @@ import { engines } from '../../../browser_client/src/training/all_engines';
 import type { Engine } from '../../../browser_client/src/training/engine';
 import { offered, parseManifest } from '../../../browser_client/src/training/manifest';
 import { servesAsThread } from '../../../browser_client/src/training/vit/threads';
+import { transformers } from './transformers';
 
 interface Command {
   readonly library: string;
@@ -54,13 +55,7 @@ const LIBRARIES: Record<string, (command: Command) => Promise<Predict>> = {
   },
 
   async 'transformers.js'({ variant, threads }) {
-    const { AutoModelForImageClassification, env, Tensor } = await import('@huggingface/transformers');
-    const local = { allowLocalModels: true, allowRemoteModels: false, localModelPath: '/cases/' };
-    Object.assign(env, local, { useBrowserCache: false, useWasmCache: false });
-    // This is the binary that it would load from a CDN.
-    const binary = `${page}cases/runtime/ort-wasm-simd-threaded.asyncify`;
-    const wasmPaths = { mjs: `${binary}.mjs`, wasm: `${binary}.wasm` };
-    Object.assign(env.backends.onnx.wasm!, { wasmPaths, numThreads: threads });
+    const { AutoModelForImageClassification, Tensor } = await transformers(threads);
     const model = await AutoModelForImageClassification.from_pretrained('stock', { dtype: variant as 'q8' });
     return async (pixels, count) =>
       (await model({ pixel_values: new Tensor('float32', pixels, [count, ...SHAPE]) })).logits.data;

@@ -27,9 +27,11 @@ export interface Prepared {
   readonly thumbnail: Uint8Array<ArrayBuffer>;
 }
 
+export const leastSideFor = ({ width, height }: Target): number => MARGIN * Math.max(width, height);
+
 /** Throws UnreadableError. */
 export async function prepare(file: ChosenFile, bytes: Uint8Array, input: Target): Promise<Prepared> {
-  const canvas = await decode(file, bytes, MARGIN * Math.max(input.width, input.height));
+  const canvas = await decode(file, bytes, leastSideFor(input));
   try {
     const { data, width, height } = canvas.getImageData(0, 0, canvas.canvas.width, canvas.canvas.height);
     const image = forModel({ data, width, height, channels: 3, step: 4 }, input);
