@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import numpy as np
+from numpy.typing import NDArray
 from playwright.sync_api import Page
 
 from benchmarks.common import OUT
@@ -28,6 +31,15 @@ class Setting(NamedTuple):
     def __str__(self) -> str:
         """Describe it in a line."""
         return f"{self.dtype}, workers: {self.workers}, threads: {self.threads}, batch: {self.batch}"
+
+
+class PeerRun(NamedTuple):
+    """What a pass has taken, and its results."""
+
+    seconds: float
+    cpu_s: float
+    share_of_decoding: float
+    features: list[list[float]]
 
 
 def stock_encoder() -> Path:
@@ -61,6 +73,28 @@ def on_photos(page: Page, photos: Sequence[Path], function: str, argument: objec
     return page.evaluate(f"async (argument) => (await photos()).{function}(argument)", argument)
 
 
+def processes_of(page: Page) -> list[dict[str, Any]]:
+    """Return the type, the id and the CPU time of each process of the page's browser."""
+    assert page.context.browser is not None
+    session = page.context.browser.new_browser_cdp_session()
+    processes: list[dict[str, Any]] = session.send("SystemInfo.getProcessInfo")["processInfo"]
+    return processes
+
+
+def clocks(page: Page) -> NDArray[np.float64]:
+    """Return the time and the browser's CPU time in seconds. Other work on the machine changes the second less."""
+    return np.array([time.monotonic(), sum(process["cpuTime"] for process in processes_of(page))])
+
+
+def run_peer(page: Page, photos: Sequence[Path], setting: Setting) -> PeerRun:
+    """Pass the photos. The time begins once each worker has loaded the model and passed a first photo."""
+    on_photos(page, photos, "openPeer", setting._asdict())
+    began = clocks(page)
+    result = page.evaluate("async (batch) => (await photos()).runPeer(batch)", setting.batch)
+    seconds, cpu_s = (clocks(page) - began).tolist()
+    return PeerRun(seconds, cpu_s, result["decodingShare"], result["features"])
+
+
 def fastest_setting(page: Page, photos: Sequence[Path]) -> Setting:
     """Try the settings on a few photos, and print their times. Several workers overlap decoding with the model."""
     cores = available_cores()
@@ -68,9 +102,10 @@ def fastest_setting(page: Page, photos: Sequence[Path]) -> Setting:
     tried = photos[: 2 * _BATCH * workers]
 
     def seconds_of(setting: Setting) -> float:
-        seconds: float = on_photos(page, tried, "peer", setting._asdict())["seconds"]
-        print(f"transformers.js with {setting}: {1_000 * seconds / len(tried):.0f} ms for a photo", flush=True)
-        return seconds
+        run = run_peer(page, tried, setting)
+        each, cpu = (1_000 * seconds / len(tried) for seconds in (run.seconds, run.cpu_s))
+        print(f"transformers.js with {setting}: {each:.0f} ms for a photo, and {cpu:.0f} ms of CPU", flush=True)
+        return run.seconds
 
     shares = sorted({(1, cores), (workers, cores // workers)})
     settings = [Setting("q8", *share, batch) for share in shares for batch in (1, _BATCH)]

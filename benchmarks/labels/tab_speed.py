@@ -15,7 +15,6 @@ import os
 import re
 import subprocess
 import tempfile
-import time
 from collections.abc import Sequence
 from contextlib import chdir
 from pathlib import Path
@@ -33,7 +32,7 @@ from benchmarks.labels import speed
 from benchmarks.labels.phone_photos import write_phone_photos
 from benchmarks.labels.sets import SETS
 from benchmarks.labels.site_speed import FEDBUS, running, seconds_of
-from benchmarks.labels.tab_peer import fastest_setting, on_photos, stock_encoder
+from benchmarks.labels.tab_peer import clocks, fastest_setting, on_photos, processes_of, run_peer, stock_encoder
 from benchmarks.scenario.pass_page import TAB, install_libraries
 from benchmarks.steps.browser import tab
 from fedbus.agents.core.learning.class_sums import unit_rows
@@ -55,6 +54,7 @@ class Visit(NamedTuple):
 
     first_s: float
     last_s: float
+    cpu_s: float
     memory: float
 
 
@@ -65,10 +65,10 @@ def wait_for(page: Page, selector: str) -> None:
         raise SystemExit(f"the page says: {problems[0]}")
 
 
-def peak_memory(browser: Browser) -> float:
+def peak_memory(page: Page) -> float:
     """Return the peak of the largest renderer, which is the process of a tab with all its workers."""
-    processes = browser.new_browser_cdp_session().send("SystemInfo.getProcessInfo")["processInfo"]
-    statuses = (Path(f"/proc/{each['id']}/status").read_text() for each in processes if each["type"] == "renderer")
+    renderers = (process["id"] for process in processes_of(page) if process["type"] == "renderer")
+    statuses = (Path(f"/proc/{pid}/status").read_text() for pid in renderers)
     return max(int(re.findall(r"VmHWM:\s+(\d+)", status)[0]) for status in statuses) * 1024 / 1e9
 
 
@@ -82,12 +82,13 @@ def at_a_tab(browser: Browser, folder: Path, classes: Sequence[str]) -> Visit:
         page = context.new_page()
         page.goto(f"{gateway}/site.html#token={token}")
         wait_for(page, "label:has(#choose-folder)")
-        began = time.monotonic()
+        began = clocks(page)
         page.locator("#choose-folder").set_input_files(folder)
         wait_for(page, "#guesses li, .panel .file")
-        first_s = time.monotonic() - began
+        first_s, _ = (clocks(page) - began).tolist()
         wait_for(page, ".panel .file")
-        return Visit(first_s, time.monotonic() - began, peak_memory(browser))
+        last_s, cpu_s = (clocks(page) - began).tolist()
+        return Visit(first_s, last_s, cpu_s, peak_memory(page))
 
 
 def at_a_python_site(artifacts: Path, photos: Sequence[Path]) -> ArrayLike:
@@ -134,18 +135,21 @@ def compare(originals: Sequence[Path], classes: Sequence[str], count: int, *, ha
     with tab(write_cases(Path("cases"), artifacts), source=TAB) as page:
         assert page.context.browser is not None
         visit = at_a_tab(page.context.browser, photos[0].parent, classes)
-        facts |= {"first_guess_s": visit.first_s, "peak_memory_gb": visit.memory}
-        print(f"the site has taken {visit.last_s:.1f} s and {visit.memory:.2f} GB", flush=True)
+        facts |= {"first_guess_s": visit.first_s, "cpu_s": visit.cpu_s, "peak_memory_gb": visit.memory}
+        print(f"the site has taken {visit.last_s:.1f} s, {visit.cpu_s:.1f} s of CPU and {visit.memory:.2f} GB", flush=True)
         print_profile(page, photos, manifest)
         expected = at_a_python_site(artifacts, photos[:_COMPARED])
-        facts["cosine_to_python"] = describe_cosines(on_photos(page, photos[:_COMPARED], "features", manifest), expected)
+        facts["cosine_to_python"] = describe_cosines(
+            on_photos(page, photos[:_COMPARED], "features", manifest), expected
+        )
         peer_s = None
         if has_peer:
             setting = fastest_setting(page, photos)
-            peer = on_photos(page, photos, "peer", setting._asdict())
-            peer_s = peer["seconds"]
-            facts |= {"peer_setting": str(setting), "peer_share_of_decoding": peer["decodingShare"]}
-            facts["peer_cosine_to_python"] = describe_cosines(peer["features"][:_COMPARED], expected)
+            peer = run_peer(page, photos, setting)
+            peer_s = peer.seconds
+            facts |= {"peer_setting": str(setting), "peer_cpu_s": peer.cpu_s}
+            facts["peer_share_of_decoding"] = peer.share_of_decoding
+            facts["peer_cosine_to_python"] = describe_cosines(peer.features[:_COMPARED], expected)
     report("labels-tab-time", ours=visit.last_s, reference=peer_s, unit="s", goal="at most 0.5", **facts)
 
 

@@ -10,7 +10,6 @@ interface Setting {
   readonly dtype: Dtype;
   readonly workers: number;
   readonly threads: number;
-  readonly batch: number;
 }
 
 const chosen = (): File[] => [...document.querySelector('input')!.files!];
@@ -18,12 +17,18 @@ const newWorker = () => new Caller<typeof FUNCTIONS>(WORKER_URL, 'photos');
 const encoderOf = (manifest: string): Encoder =>
   new Encoder({ manifest: parseManifest(manifest), gateway: `${location.origin}/cases/`, token: '' });
 
-/** Pass the photos with transformers.js. The time begins once each worker has loaded the model and passed a photo. */
-export async function peer({ dtype, workers: count, threads, batch }: Setting): Promise<object> {
-  const files = chosen();
-  const workers = Array.from({ length: count }, newWorker);
+let workers: Caller<typeof FUNCTIONS>[] = [];
+
+/** Let each worker load transformers.js and the model, and pass a first photo. */
+export async function openPeer({ dtype, workers: count, threads }: Setting): Promise<void> {
+  workers = Array.from({ length: count }, newWorker);
   await Promise.all(workers.map((worker) => worker.call('open', dtype, threads)));
-  await Promise.all(workers.map((worker) => worker.call('pass', files.slice(0, 1))));
+  await Promise.all(workers.map((worker) => worker.call('pass', chosen().slice(0, 1))));
+}
+
+/** Pass the photos with transformers.js, and end its workers. */
+export async function runPeer(batch: number): Promise<object> {
+  const files = chosen();
   const features: number[][] = [];
   let decodingMs = 0;
   let next = 0;
@@ -40,7 +45,7 @@ export async function peer({ dtype, workers: count, threads, batch }: Setting): 
   await Promise.all(workers.map(work));
   const milliseconds = performance.now() - began;
   for (const worker of workers) worker.end();
-  return { seconds: milliseconds / 1000, decodingShare: decodingMs / count / milliseconds, features };
+  return { decodingShare: decodingMs / workers.length / milliseconds, features };
 }
 
 /** Return the features that a site in a browser gets. */

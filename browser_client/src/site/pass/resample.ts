@@ -61,15 +61,24 @@ function tapsOf(from: number, to: number, filter: Filter): Taps[] {
 function rowsToColumns({ data, width, height, channels, step }: Raster, length: number, filter: Filter): Raster {
   const taps = tapsOf(width, length, filter);
   const out = new Uint8ClampedArray(length * height * channels);
+  // One loop for all three colours is twice as fast. In a grey image, they are the same byte.
+  const next = channels === 1 ? 0 : 1;
   for (let row = 0; row < height; row++) {
     for (let index = 0; index < length; index++) {
       const { first, weights } = taps[index]!;
-      for (let channel = 0; channel < channels; channel++) {
-        let sum = HALF;
-        let at = (row * width + first) * step + channel;
-        for (let tap = 0; tap < weights.length; tap++, at += step) sum = (sum + data[at]! * weights[tap]!) | 0;
-        out[(index * height + row) * channels + channel] = sum >> PRECISION;
+      let red = HALF;
+      let green = HALF;
+      let blue = HALF;
+      for (let tap = 0, at = (row * width + first) * step; tap < weights.length; tap++, at += step) {
+        const weight = weights[tap]!;
+        red = (red + Math.imul(data[at]!, weight)) | 0;
+        green = (green + Math.imul(data[at + next]!, weight)) | 0;
+        blue = (blue + Math.imul(data[at + 2 * next]!, weight)) | 0;
       }
+      const to = (index * height + row) * channels;
+      out[to] = red >> PRECISION;
+      out[to + next] = green >> PRECISION;
+      out[to + 2 * next] = blue >> PRECISION;
     }
   }
   return { data: out, width: height, height: length, channels, step: channels };
