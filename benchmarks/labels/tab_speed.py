@@ -136,7 +136,9 @@ def compare(originals: Sequence[Path], classes: Sequence[str], count: int, *, ha
         assert page.context.browser is not None
         visit = at_a_tab(page.context.browser, photos[0].parent, classes)
         facts |= {"first_guess_s": visit.first_s, "cpu_s": visit.cpu_s, "peak_memory_gb": visit.memory}
-        print(f"the site has taken {visit.last_s:.1f} s, {visit.cpu_s:.1f} s of CPU and {visit.memory:.2f} GB", flush=True)
+        print(
+            f"the site has taken {visit.last_s:.1f} s, {visit.cpu_s:.1f} s of CPU and {visit.memory:.2f} GB", flush=True
+        )
         print_profile(page, photos, manifest)
         expected = at_a_python_site(artifacts, photos[:_COMPARED])
         facts["cosine_to_python"] = describe_cosines(

@@ -219,7 +219,7 @@ async def test_each_engine_downloads_only_its_own_layers_and_gives_the_features_
     assert plan["bytes"] >= sum(files[name].ref.size for name in downloaded)
     features = np.reshape(result["features"], (14, -1))
     expected = encoder.features([tmp_path / name for name in result["ids"]])
-    assert (unit_rows(features) * unit_rows(expected)).sum(axis=1).min() > 0.998
+    assert (unit_rows(features) * unit_rows(expected.astype(np.float64))).sum(axis=1).min() > 0.998
     assert np.array_equal(features, [tried[name] for name in result["ids"]])
     assert result["steps"][0] == {"done": 0, "total": 14, "secondsLeft": None}
     assert result["steps"][-1] == {"done": 14, "total": 14, "secondsLeft": 0}
