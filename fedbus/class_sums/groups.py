@@ -48,14 +48,21 @@ def new_groups(features: NDArray[np.floating], weights: NDArray[np.floating], si
     """
     if len(features) < size:
         return []
-    units = unit_rows(features.astype(np.float64))
     lengths = np.linalg.norm(features, axis=1)
-    centred = units - units.mean(axis=0)
-    # Looks and classes count about alike, so that a group of a rare class stays together if it can.
+    parts = _divided(_points_of(features, weights), size)
+    return [Group(photos, _units(features[photos]).mean(axis=0), float(lengths[photos].mean())) for photos in parts]
+
+
+def _units(features: NDArray[np.floating]) -> Floats:
+    return unit_rows(features.astype(np.float64))
+
+
+def _points_of(features: NDArray[np.floating], weights: NDArray[np.floating]) -> NDArray[np.float32]:
+    """Return points in which looks and classes count about alike, so that a rare class stays together if it can."""
+    centred = _units(features)
+    centred -= centred.mean(axis=0)
     spread = math.sqrt(np.vdot(centred, centred) / len(centred))
-    points = np.hstack([centred, spread * weights], dtype=np.float32)
-    parts = _divided(points, size)
-    return [Group(photos, units[photos].mean(axis=0), float(lengths[photos].mean())) for photos in parts]
+    return np.hstack([centred, spread * weights], dtype=np.float32)
 
 
 def _divided(points: NDArray[np.float32], size: int) -> Iterator[Indices]:

@@ -150,11 +150,12 @@ class Lesson:
         return tuple(np.setdiff1d(np.arange(self.scores.shape[1]), self.guesses[self.known]).tolist())
 
     @one_thread()
-    def order(self, first: Sequence[int] = ()) -> list[int]:
+    def order(self, first: Sequence[int] = (), places: Indices | None = None) -> list[int]:
         """Return the photos without a person's label, the most useful first.
 
         Args:
             first: the photos that the person already sees. They keep their places, and will soon have labels.
+            places: each photo's place in the person's list, which orders equally useful ones. By default its index.
         """
         if not len(self.scores):
             return []
@@ -165,7 +166,8 @@ class Lesson:
         needs = needs_of(doubts[landmarks], novelty, self.teaching.teacher[landmarks], self.unconfirmed)
         chosen = covering(similarity, needs, np.array([*self.known, *first], np.intp))
         known = set(self.known.tolist())
-        ordered = dict.fromkeys([*first, *chosen, *np.argsort(-doubts, kind="stable").tolist()])
+        by_doubt = np.lexsort([-doubts] if places is None else [places, -doubts])
+        ordered = dict.fromkeys([*first, *chosen, *by_doubt.tolist()])
         return [photo for photo in ordered if photo not in known]
 
     def weights(self, guessed_elsewhere: Indices) -> Floats:

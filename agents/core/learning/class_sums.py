@@ -141,8 +141,9 @@ class ClassSums:
 
 def lengths_of(rows: Floats) -> Floats:
     """Return the L2 norm of each row. A cumulative sum has the same bits on every processor."""
-    squares: Floats = np.cumsum(rows * rows, axis=1)[:, -1]
-    return np.sqrt(squares)
+    squares = rows * rows
+    lengths: Floats = np.sqrt(np.cumsum(squares, axis=1, out=squares)[:, -1])
+    return lengths
 
 
 def unit_rows(rows: Floats) -> Floats:

@@ -30,7 +30,8 @@ class Adviser:
         runners_up: for each entry, the labeller's next classes, the likeliest first.
     """
 
-    def __init__(self, listing: Listing) -> None:
+    def __init__(self, listing: Listing, of_site: Teaching | None = None) -> None:
+        """``of_site`` is the teaching of a site's training photos. Sharing it saves seconds and memory."""
         self.listing = listing.digest
         self.run = listing.run
         self.entries = listing.entries
@@ -38,7 +39,12 @@ class Adviser:
         self._photos = {entry.photo for entry in self.entries}
         answers = [listing.answers[entry.photo] for entry in self.entries]
         self.runners_up = [self._runners_up(answer) for answer in answers]
-        self._teaching = Teaching.of(answers, len(self.run.classes), carries_over=self.run.carries_over)
+        ids = [entry.photo for entry in self.entries]
+        # A site teaches its photos in the order of their ids.
+        self._entry_in_row = np.argsort(ids, kind="stable") if self.run.is_at_site else np.arange(len(ids))
+        self._row_of_entry = np.argsort(self._entry_in_row)
+        in_rows = [answers[index] for index in self._entry_in_row]
+        self._teaching = of_site or Teaching.of(in_rows, len(self.run.classes), carries_over=self.run.carries_over)
         self._lookup = ClassLookup(self.run.classes)
         self._index_of = {name: index for index, name in enumerate(self.run.classes)}
         self._own = [self._index_of.get(entry.label or "") for entry in self.entries]
@@ -68,18 +74,21 @@ class Adviser:
         labels = self._in_folders | given
         in_front = [index for index, entry in enumerate(self.entries) if entry.photo == looking_at]
         lesson = self._after(given)
+        first_rows = self._row_of_entry[in_front[:1]].tolist()
+        order = self._entry_in_row[lesson.order(first_rows, self._entry_in_row)]
+        carried = lesson.guesses[self._row_of_entry]
         guesses = list(self._own)
         changed = None
         if self._teaching.carries_over:
-            for index, guess in enumerate(lesson.guesses.tolist()):
+            for index, guess in enumerate(carried.tolist()):
                 if index not in labels:
                     guesses[index] = None if guess == NO_CLASS else guess
-            self._keep(given, lesson.guesses)
-            differs = lesson.guesses != self._guesses_after(self._by_index(dict(corrected[:-LAST_LABELS])))
+            self._keep(given, carried)
+            differs = carried != self._guesses_after(self._by_index(dict(corrected[:-LAST_LABELS])))
             changed = np.count_nonzero(np.delete(differs, list(labels)))
         return Advice(
             listing=self.listing,
-            order=(*lesson.order(in_front[:1]), *labels),
+            order=(*order.tolist(), *labels),
             guesses=tuple(guesses),
             unconfirmed=lesson.unconfirmed,
             last_labels=min(len(corrected), LAST_LABELS),
@@ -130,11 +139,13 @@ class Adviser:
 
     def _after(self, given: _Labels) -> Lesson:
         """Return the lesson of a person's labels and of those of the folders, as the next run will find it."""
-        return self._teaching.after(self._in_folders | given, in_folders=self._in_folders.keys() - given.keys())
+        rows = self._row_of_entry.tolist()
+        labels = {rows[index]: label for index, label in (self._in_folders | given).items()}
+        return self._teaching.after(labels, in_folders=[rows[index] for index in self._in_folders.keys() - given])
 
     def _guesses_after(self, labels: _Labels) -> Indices:
         kept = self._guesses.get(frozenset(labels.items()))
-        guesses = self._after(labels).guesses if kept is None else kept
+        guesses = self._after(labels).guesses[self._row_of_entry] if kept is None else kept
         self._keep(labels, guesses)
         return guesses
 

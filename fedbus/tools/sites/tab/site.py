@@ -103,7 +103,7 @@ class TabSite:
             # A photo's answer never changes in a run, so the digest needs none.
             digest = digest_of(run, [*entries, *tests], answers={})
             answers = dict(zip(training.ids, training.answers, strict=True))
-            self._advised = photos, Adviser(Listing(digest, run, entries, tests, answers))
+            self._advised = photos, Adviser(Listing(digest, run, entries, tests, answers), training.teaching)
         return self._advised[1]
 
     def _at(self, corrections: Sequence[OwnLabel], record: bytes) -> _Moment:
