@@ -45,6 +45,8 @@ export class Site {
   encoderBytes = 0;
   /** Why the owner's last action has failed, or an empty text. */
   problem = '';
+  /** Changes when the review must begin afresh, so that it never opens with the photos from before a pass. */
+  reviewNumber = 0;
   readonly #python: Python;
   readonly #items: SiteItems;
   #encoder: Encoder | null = null;
@@ -134,6 +136,7 @@ export class Site {
       const adding = this.adding.add(files, this.#encoder!);
       this.#photosHaveChanged();
       const isComplete = await adding;
+      if (this.step !== 'label') this.reviewNumber += 1;
       if (isComplete && this.step === 'photos') this.go('label');
       this.#photosHaveChanged();
     });

@@ -42,7 +42,7 @@ function Steps({ site, visit }: { site: Site; visit: Visit }): JSX.Element {
         {step === 'photos' && <PhotosStep site={site} />}
         {step !== null && album.listed !== null && (
           <Labelling
-            key={study?.id}
+            key={`${study?.id} ${site.reviewNumber}`}
             site={site.login.site}
             core={album.core}
             record={site.record}

@@ -16,12 +16,8 @@ export function Invitation({ site }: { site: Site }): JSX.Element {
     <div id="invitation">
       <Title>Help to train a model that sorts photos</Title>
       <p class="intro" id="who-asks">
-        The coordinator at <b>{site.host}</b> invites you, as <b>{site.login.site}</b>, to the run <b>{run}</b>.{' '}
-        {by !== '' && (
-          <>
-            It was started by <bdi>{by}</bdi>.
-          </>
-        )}
+        The coordinator at <b>{site.host}</b> {by !== '' && <bdi>({by})</bdi>} invites you to the run <b>{run}</b>. You
+        take part as <b>{site.login.site}</b>.
       </p>
       <section class="card">
         <h2>The model learns these classes</h2>
@@ -29,14 +25,14 @@ export function Invitation({ site }: { site: Site }): JSX.Element {
       </section>
       <ul class="promises">
         <li>
-          <b>Your photos stay on this device.</b> Only a summary leaves, and only after you have approved it.
+          <b>Your photos stay here.</b> Only a summary leaves this device, once you approve it.
         </li>
         <li>
           <b>You label about {GOOD_START} photos.</b> Then you get the model that all owners train together.
         </li>
         <li id="download-size">
-          <b>The download has {byteSize(site.encoderBytes + downloadBytes)}.</b> Most of it begins when you choose
-          photos. The browser keeps it.
+          <b>{byteSize(site.encoderBytes + downloadBytes)} to download, once.</b> Of that, {byteSize(site.encoderBytes)}{' '}
+          wait until you choose photos.
         </li>
       </ul>
       {site.mayAddPhotos && <Choosing site={site} isMain />}
