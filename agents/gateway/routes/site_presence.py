@@ -11,7 +11,7 @@ import contextlib
 import logging
 import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import Literal
@@ -160,10 +160,15 @@ class SitePresence:
         invited = self._invited()
         why_absent = partial(self._why_absent, invited)
         excuses = [excuse for run in runs for excuse in run.excuses(why_absent, time.monotonic())]
+        try:
+            postponed = await self._with_missed_revocation(excuses)
+        except FedbusError as error:
+            log.warning("cannot read the tokens, so absent sites are still awaited: %s", error.message)
+            return
         for event in excuses:
+            if isinstance(event, UpdateRejected) and event.user in postponed:
+                continue
             try:
-                if invited.get(event.user) and await self._misses_revocation(event):
-                    continue
                 # After a conflict, the site's own release counts, or the excuse of another gateway.
                 with contextlib.suppress(ConflictingEventError):
                     await self._bus.publish(event)
@@ -171,15 +176,19 @@ class SitePresence:
                 log.warning("cannot go on without %s: %s", event.user, error.message, extra={"run": event.run})
                 return
 
-    async def _misses_revocation(self, excuse: UpdateRejected | UserEvaluated) -> bool:
-        """Return whether the site was revoked after the last look at the tokens. Its sums would stay in the model."""
-        if not isinstance(excuse, UpdateRejected):
-            return False
+    async def _with_missed_revocation(self, excuses: Sequence[UpdateRejected | UserEvaluated]) -> set[str]:
+        """Return the sites that were revoked after the last look at the tokens. Their sums would stay in the model."""
+        invited = self._invited()
+        sites = {excuse.user for excuse in excuses if isinstance(excuse, UpdateRejected) and invited.get(excuse.user)}
+        if not sites:
+            return sites
         try:
+            # Read them once for all sites, because each record takes a request.
             records = await self._bus.tokens.all()
         except TimeoutError:
-            return True
-        return invited_sites(records, datetime.now(UTC)).get(excuse.user) is False
+            return sites
+        is_valid = invited_sites(records, datetime.now(UTC))
+        return {site for site in sites if is_valid.get(site) is False}
 
 
 def _standing(problem: Problem | None) -> str:
