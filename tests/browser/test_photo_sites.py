@@ -89,7 +89,7 @@ async def test_from_the_form_to_links_models_and_the_end(chromium: Browser, shel
         await expect(stages).to_have_text(["has not opened the link"] * 3)
         await page.get_by_role("button", name="New link for oslo").dblclick()
         await expect(page.get_by_role("dialog")).to_contain_text("The old link stops working")
-        await page.get_by_role("button", name="Make 1 new link").click()
+        await page.get_by_role("button", name="Make a new link").click()
         federation.tokens["oslo"] = await token_in_link(page, federation, "oslo")
         for name, numbers in {"annas-shop": range(36), "oslo": range(72, 75)}.items():
             await federation.join(name, "--data", str(write_photos(shell.folder / f"{name}-photos", numbers)))

@@ -6,7 +6,7 @@ import { GatewayError } from '../../gateway/api';
 import { type Owner, ownersOf, type Stage } from '../../runs/owners';
 import { record } from '../../schemas/checks';
 import { useModel } from '../context';
-import { asSentence, NAMES_IN_A_LINE, quantity, shortList } from '../format';
+import { asSentence, shortList } from '../format';
 import { OwnerLinks } from '../gateway_state';
 import type { OpenRun } from '../model';
 import { Card, Chip, ExternalText, Problem } from '../parts/elements';
@@ -139,8 +139,8 @@ function useRenewal(run: string) {
 
 function questionFor(owners: readonly Owner[]) {
   const names = owners.map(({ site }) => site.user);
-  const title = `Make ${names.length === 1 ? 'a new link' : 'new links'} for ${shortList(names, NAMES_IN_A_LINE)}?`;
-  const action = `Make ${quantity(names.length, 'new links')}`;
+  const action = names.length === 1 ? 'Make a new link' : `Make ${names.length} new links`;
+  const title = `${action} for ${shortList(names)}?`;
   if (owners[0]!.stage === 'revoked') {
     return { title, action, details: 'With it, this owner can take part again, also in other runs that name it.' };
   }

@@ -42,6 +42,10 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
     joined?.problem === null && (connections.get(user) ?? 'connected') === 'connected';
   // A shortened list must not hide the sites that need attention.
   if (sites.length > MAX_SITES) sites = [...sites.filter((site) => !isWell(site)), ...sites.filter(isWell)];
+  // Most owners of unlabelled photos are away in any round, so its page begins with those who have sent.
+  const tasks = view.has.rounds_on_request && until !== undefined ? view.rounds.get(until)?.tasks : undefined;
+  const hasSent = ({ user }: RealUser): boolean => tasks?.has(user) === true && isCounted(tasks.get(user)!);
+  sites = [...sites.filter(hasSent), ...sites.filter((site) => !hasSent(site))];
   const [shown, showAllButton] = useFirstRows(sites, MAX_SITES, 'sites');
   // Only the final model of a fit counts, so the card shows no scores by round.
   const shows = (which: 'score' | 'alone'): boolean => {
