@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { CopyBlock, CopyButton } from '../embed/copy_block';
 import type { OwnerLink } from '../gateway_state';
+import { Advice } from '../parts/advice';
 import { QrCode } from '../parts/qr_code';
 import { Fold } from '../starting/fields';
 import { isThisMachine } from '../starting/site_commands';
@@ -56,7 +57,7 @@ export function AddressCaution({ address }: { address: string }): JSX.Element | 
       {isLocal
         ? `Links to ${host} work only on this machine.`
         : `Links to ${host} do not work, because a browser needs HTTPS to take part.`}{' '}
-      For other devices, give the server an https address (docs/operate/deployment.md), and open the dashboard there.
+      <Advice>For other devices, open the dashboard at an https address; see docs/operate/deployment.md.</Advice>
     </p>
   );
 }

@@ -76,7 +76,7 @@ def _advice(url: str, until: datetime | None, *, photos: bool) -> Iterator[str]:
         yield f"From {until:%Y-%m-%d %H:%M} UTC on, each site needs a new invitation."
     if photos and (problem := _problem_of_links(url)):
         yield (
-            f"{problem} For other devices, give the server an HTTPS address (docs/operate/deployment.md). "
+            f"{problem} For other devices, give the server an HTTPS address; see docs/operate/deployment.md. "
             f"Put that in place of {url}, or set FEDBUS_GATEWAY_URL to it and invite again."
         )
     elif not url.startswith("https:"):
