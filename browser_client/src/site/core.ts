@@ -125,6 +125,7 @@ export class Core {
 
   /**
    * Make these files the site's photos. Each must have been added. Store the resulting `sides` before any other call.
+   * This draws the test photos for ever, so call it after a pass, and not during one.
    *
    * @param sides All that were ever stored.
    * @param secret At least 16 random bytes that the site keeps for ever.

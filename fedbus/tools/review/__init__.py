@@ -10,7 +10,8 @@ its file name. Open ``label_list.py`` first.
 
 - ``from_run.py`` fills a list, and ``corrections.py`` reads it for the next run. A site does both in
   ``sites/photos/review.py``. Only its list has *test photos*, whose labels measure accuracy and are never trained on.
-- ``advice.py`` gives the page and the CSV file their order and their guesses.
+- ``advice.py`` gives the page and the CSV file their order and their guesses. With ``listing.py`` and
+  ``messages.py``, it also runs in the tab of a site.
 - ``routes.py`` serves the review page, for the dashboard and for ``server.py``. ``originals.py`` reads the
   photos that it shows.
 """

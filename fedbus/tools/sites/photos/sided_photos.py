@@ -142,4 +142,6 @@ def sides_of(
 
 def by_side(photos: Mapping[str, PhotoFile], sides: Mapping[str, Side]) -> list[dict[str, PhotoFile]]:
     """Return the training photos, and then the held-out ones."""
-    return [{id_: file for id_, file in photos.items() if sides[id_].is_held_out == side} for side in (False, True)]
+    training = {id_: file for id_, file in photos.items() if not sides[id_].is_held_out}
+    held_out = {id_: file for id_, file in photos.items() if sides[id_].is_held_out}
+    return [training, held_out]

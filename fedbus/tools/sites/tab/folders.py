@@ -70,9 +70,11 @@ def _labelled(paths: Sequence[str], classes: Sequence[str]) -> list[PhotoFile]:
     sources = sorted_by_folders(sources, classes)
     indices = class_indices(sources, classes, renamed={})
     are_persons = are_named_like_persons({source.user for source in sources} - {None})
-    return [
-        PhotoFile(source, indices.get(source.label or ""), source.user if are_persons else None) for source in sources
-    ]
+    files = []
+    for source in sources:
+        person = source.user if are_persons else None
+        files.append(PhotoFile(source, indices.get(source.label or ""), person))
+    return files
 
 
 def _named(file: PhotoFile, path: str) -> PhotoFile:

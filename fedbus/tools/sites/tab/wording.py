@@ -57,7 +57,7 @@ def _further_limits(config: RunConfig) -> Iterator[str]:
             f"Your totals are hidden in those of at least {terms_of(config).min_users} sites. That fails if the "
             "coordinator also runs the helpers, or if only your totals change between two models."
         )
-    yield "If you send again, the difference shows which classes your new labels have changed."
+    yield "If you send again, the difference shows in which groups your new labels have changed the classes."
     yield "What you have sent stays with the coordinator, even if you withdraw."
 
 
