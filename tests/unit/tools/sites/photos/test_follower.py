@@ -75,6 +75,9 @@ class PhotoSite(Site):
             await self.is_online.wait()
         return await super().path(ref)
 
+    async def request_round(self, run: str, check: Callable[[], None]) -> None:
+        """Start none, because each test assigns its own tasks."""
+
     def assign(self, number: int) -> TaskAssigned:
         started = self._started
         spec = round_spec(started, number, started.base_model, learning_rate_of(started.config, number))
