@@ -1,7 +1,7 @@
 /** The last step: what the shared model makes of the owner's photos, and the ways to use it. */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { asSentence } from '../../dashboard/format';
+import { asSentence, quantity } from '../../dashboard/format';
 import { saveFile } from '../../dashboard/save_file';
 import { type Thumbnails, ThumbnailSource } from '../../review/thumbnail';
 import { messageOf } from '../../training/engine';
@@ -14,6 +14,8 @@ export interface SharedModelProps {
   readonly run: string;
   /** The round of the model. */
   readonly round: number;
+  /** The number of the sites whose sums it has. */
+  readonly owners: number;
   readonly classes: readonly string[];
   /** All photos with this model's predictions, or null while these are computed. */
   readonly photos: readonly SortedPhoto[] | null;
@@ -68,11 +70,15 @@ export function SharedModel(props: SharedModelProps): JSX.Element {
             {problem}
           </p>
         )}
-        <div id="model-scores">
-          {scores.map((line) => (
-            <p key={line}>{asSentence(line)}</p>
-          ))}
-        </div>
+        <p class="soft">It has learnt from the photos of {quantity(props.owners, 'owners')}.</p>
+        {scores.length > 0 && (
+          <details id="model-scores">
+            <summary>How good is it on your photos?</summary>
+            {scores.map((line) => (
+              <p key={line}>{asSentence(line)}</p>
+            ))}
+          </details>
+        )}
       </section>
       <Trying model={round} tryPhotos={props.tryPhotos} />
       <section class="card">

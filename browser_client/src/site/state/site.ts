@@ -7,7 +7,7 @@ import { messageOf } from '../../training/engine';
 import { parseManifest } from '../../training/manifest';
 import { Coordinator } from '../coordinator/coordinator';
 import type { Learner } from '../coordinator/learner';
-import type { CoordinatorState, SharedModel, Study } from '../coordinator/state';
+import type { CoordinatorState, Sending, SharedModel, Study } from '../coordinator/state';
 import { Core, SiteProblem } from '../core';
 import type { Tried } from '../model/trying';
 import { Encoder } from '../pass/encoder';
@@ -27,8 +27,8 @@ import { newsSince } from './stamp';
 export const STEPS = ['photos', 'label', 'send', 'model'] as const;
 export type Step = (typeof STEPS)[number];
 
-/** The item with the step to which a reload returns. */
-const STEP = 'step';
+/** Return the item with the step to which a reload returns. A new run begins with the first step, which names it. */
+const stepItem = ({ id }: Study): string => `step ${id}`;
 
 export class Site {
   readonly record: SiteRecord;
@@ -50,7 +50,7 @@ export class Site {
   readonly #python: Python;
   readonly #items: SiteItems;
   #encoder: Encoder | null = null;
-  #wanted: Step;
+  #wanted: Step = 'photos';
 
   constructor(
     readonly login: Login,
@@ -60,7 +60,6 @@ export class Site {
     this.record = record;
     this.wasCleared = wasCleared;
     this.#items = new SiteItems(login.site);
-    this.#wanted = STEPS.find((step) => step === this.#items.getItem(STEP) && !wasCleared) ?? 'photos';
     const onDownload = (share: number): void => {
       this.pythonShare = share;
       onChange();
@@ -87,6 +86,18 @@ export class Site {
   get step(): Step | null {
     if (this.state.study === null || this.album.terms === null) return null;
     return this.mayOpen(this.#wanted) ? this.#wanted : 'photos';
+  }
+
+  /** Whether the connection is lost for now. */
+  get isOffline(): boolean {
+    return this.state.connection === 'offline' && this.state.refusal === null;
+  }
+
+  /** Labels count as included only once the model that has them is here. */
+  get sending(): Sending {
+    const { sending, model } = this.state;
+    const isOnItsWay = sending.stage === 'included' && (model?.round ?? 0) < sending.round;
+    return isOnItsWay ? { stage: 'sent' } : sending;
   }
 
   get hasSent(): boolean {
@@ -119,13 +130,13 @@ export class Site {
 
   isDone(step: Step): boolean {
     if (step === 'photos') return this.album.count > 0 && this.adding.activity === null;
-    return step !== 'model' && ['sent', 'waiting', 'included'].includes(this.state.sending.stage);
+    return step !== 'model' && ['sent', 'waiting', 'included'].includes(this.sending.stage);
   }
 
   go(step: Step): void {
     if (this.#wanted === 'label') this.adding.dismissReport();
     this.#wanted = step;
-    this.#items.trySetItem(STEP, step);
+    if (this.state.study !== null) this.#items.trySetItem(stepItem(this.state.study), step);
     this.onChange();
   }
 
@@ -203,8 +214,11 @@ export class Site {
     };
   }
 
-  async #open({ documents }: Study): Promise<Terms> {
+  async #open(study: Study): Promise<Terms> {
+    const { documents } = study;
     await this.adding.stop();
+    const stored = this.wasCleared ? null : this.#items.getItem(stepItem(study));
+    this.#wanted = STEPS.find((step) => step === stored) ?? 'photos';
     await this.adding.load();
     return this.album.open(documents, async () => {
       const manifest = parseManifest(documents.manifest);

@@ -6,7 +6,7 @@ import { Note } from './frame';
 import { Reload } from './notices';
 
 export function Banners({ site }: { site: Site }): JSX.Element {
-  const { connection, refusal, end, isRewound } = site.state;
+  const { refusal, end, isRewound } = site.state;
   const hasPhotos = site.album.count > 0;
   return (
     <div class="notes-on-top">
@@ -16,7 +16,7 @@ export function Banners({ site }: { site: Site }): JSX.Element {
           {refusal.mayReload && <Reload />}
         </Note>
       )}
-      {refusal === null && connection === 'offline' && (
+      {site.isOffline && site.step !== 'label' && (
         <Note id="offline" kind="caution">
           <p>
             <b>No connection.</b> {hasPhotos && 'You can go on labelling. '}This page connects again by itself.

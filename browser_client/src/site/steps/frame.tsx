@@ -20,12 +20,9 @@ export const Header = ({ site, children }: { site: string | null; children?: Com
 );
 
 export function Footer({ visit }: { visit: Visit }): JSX.Element {
-  const { stage } = visit;
-  const hasSent = stage.kind !== 'open' || stage.site.state.sentStamp !== null;
   const deleteAll = async (): Promise<void> => {
     const title = 'Delete everything in this browser?';
-    const details = <Consequences hasSent={hasSent} />;
-    if (await askFirst({ title, details, action: 'Delete everything' })) await visit.delete();
+    if (await askFirst({ title, details: <Consequences />, action: 'Delete everything' })) await visit.delete();
   };
   return (
     <footer class="site-bottom">
@@ -37,19 +34,15 @@ export function Footer({ visit }: { visit: Visit }): JSX.Element {
   );
 }
 
-const Consequences = ({ hasSent }: { hasSent: boolean }): JSX.Element => (
-  <ul>
+const Consequences = (): JSX.Element => (
+  <ul class="sentences">
     <li>Your labels, the small copies of your photos, the model and the link are deleted for good.</li>
     <li>The photos on your device stay as they are.</li>
-    {hasSent && (
-      <>
-        <li>What you have sent stays in the shared model. To take it out, first choose “Withdraw” under “Send”.</li>
-        <li>
-          <b>You can never again send a summary of the same photos.</b> Two different summaries could reveal single
-          photos.
-        </li>
-      </>
-    )}
+    <li>A summary that you have sent stays in the shared model. To take it out, first withdraw under “Send”.</li>
+    <li>
+      <b>If you have sent one, you can never again send a summary of the same photos.</b> Two different summaries could
+      reveal single photos.
+    </li>
   </ul>
 );
 

@@ -2,8 +2,8 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { byteSize, counted } from '../../dashboard/format';
-import { downloadBytes } from '../python/start';
 import { GOOD_START } from '../../review/progress';
+import { downloadBytes } from '../python/start';
 import type { Site } from '../state/site';
 import { Choosing } from './choosing';
 import { Title } from './frame';
@@ -11,18 +11,10 @@ import { Title } from './frame';
 const CLASSES_AT_FIRST = 16;
 
 export function Invitation({ site }: { site: Site }): JSX.Element {
-  const { by, run, classes } = site.album.terms!;
   return (
     <div id="invitation">
       <Title>Help to train a model that sorts photos</Title>
-      <p class="intro" id="who-asks">
-        The coordinator at <b>{site.host}</b> {by !== '' && <bdi>({by})</bdi>} invites you to the run <b>{run}</b>. You
-        take part as <b>{site.login.site}</b>.
-      </p>
-      <section class="card">
-        <h2>The model learns these classes</h2>
-        <Classes names={classes} />
-      </section>
+      <WhoAsks site={site} />
       <ul class="promises">
         <li>
           <b>Your photos stay here.</b> Only a summary leaves this device, once you approve it.
@@ -37,6 +29,22 @@ export function Invitation({ site }: { site: Site }): JSX.Element {
       </ul>
       {site.mayAddPhotos && <Choosing site={site} isMain />}
     </div>
+  );
+}
+
+export function WhoAsks({ site }: { site: Site }): JSX.Element {
+  const { by, run, classes } = site.album.terms!;
+  return (
+    <>
+      <p class="intro" id="who-asks">
+        The coordinator at <b>{site.host}</b> {by !== '' && <bdi>({by})</bdi>} invites you to the run <b>{run}</b>. You
+        take part as <b>{site.login.site}</b>.
+      </p>
+      <section class="card">
+        <h2>The model learns these classes</h2>
+        <Classes names={classes} />
+      </section>
+    </>
   );
 }
 

@@ -36,6 +36,7 @@ function Results({ site, model }: { site: Site; model: Model }): JSX.Element {
     <SharedModel
       run={run}
       round={model.round}
+      owners={model.sites.length}
       classes={classes}
       photos={results?.photos ?? null}
       scores={results?.scores ?? []}

@@ -5,7 +5,7 @@ import type { Unreadable } from '../pass/unreadable';
 import type { Site } from '../state/site';
 import { Choosing } from './choosing';
 import { Note, Sentences, Title } from './frame';
-import { Invitation } from './invitation';
+import { Invitation, WhoAsks } from './invitation';
 import { Passing } from './passing';
 
 /** A folder can have thousands of files of one unreadable kind. */
@@ -26,6 +26,14 @@ export function PhotosStep({ site }: { site: Site }): JSX.Element {
           <p>
             This run looks at photos in another way than the last one. Choose your{' '}
             {quantity(album.outdated, 'earlier photos')} again. Their labels are kept.
+          </p>
+        </Note>
+      )}
+      {site.state.lacksGroups && site.maySend && (
+        <Note id="sent-before" kind="caution">
+          <p>
+            <b>A summary was sent with this link before, which this browser does not know.</b> You can use the shared
+            model here. To send again, you need other photos than those.
           </p>
         </Note>
       )}
@@ -58,6 +66,7 @@ function Overview({ site }: { site: Site }): JSX.Element {
           </p>
         </Note>
       )}
+      {unfinished === null && site.state.decision === 'undecided' && <WhoAsks site={site} />}
       {site.mayAddPhotos && <Choosing site={site} isMain={unfinished !== null} />}
       <div class="tools onward">
         <button

@@ -39,7 +39,7 @@ export function SendStep({ site }: { site: Site }): JSX.Element {
       {outlook === null && problem === '' && <Meter label="Making the summary" />}
       {outlook !== null && <Terms outlook={outlook} lines={album.terms!.lines} />}
       {!isApproved && isPossible && <Approval site={site} />}
-      <SentLog site={site} />
+      {(outlook !== null || problem !== '') && <SentLog site={site} />}
       {isApproved && site.maySend && <Withdrawal site={site} />}
     </div>
   );

@@ -10,7 +10,8 @@ interface Status {
 }
 
 export function statusOf(site: Site): Status {
-  const { sending, decision, model, end } = site.state;
+  const { sending } = site;
+  const { decision, model, end } = site.state;
   if (decision === 'withdrawn') {
     return { title: 'You have withdrawn.', detail: 'The next model is made without your summary.' };
   }
@@ -53,7 +54,8 @@ export function SendNews({ site }: { site: Site }): JSX.Element {
 }
 
 export function SendingStatus({ site }: { site: Site }): JSX.Element {
-  const { sending, problem } = site.state;
+  const { sending } = site;
+  const { problem } = site.state;
   const { title, detail } = statusOf(site);
   const isBusy = site.maySend && problem === '' && ['sending', 'sent'].includes(sending.stage);
   const hasNews = site.maySend && site.album.count > 0 && sending.stage === 'unsent';

@@ -8,12 +8,17 @@ import { SendNews, statusOf } from './status';
 
 export function WayOn({ site }: { site: Site }): JSX.Element | null {
   const { step } = site;
-  if (step === 'label')
-    return <div class="way-on">{site.hasSent ? <AfterSending site={site} /> : <Goal site={site} />}</div>;
-  if (step !== 'photos' || site.news === null || !site.maySend) return null;
+  const hasNews = site.news !== null && site.maySend;
+  if (step !== 'label' && !(step === 'photos' && hasNews)) return null;
   return (
     <div class="way-on">
-      <AfterSending site={site} />
+      {/* A banner would move the classes' buttons under the pointer. */}
+      {step === 'label' && site.isOffline && (
+        <span class="chip" id="offline" role="status" data-kind="past">
+          Offline<span class="if-wide">. You can go on labelling.</span>
+        </span>
+      )}
+      {site.hasSent ? <AfterSending site={site} /> : <Goal site={site} />}
     </div>
   );
 }
@@ -44,7 +49,7 @@ const AfterSending = ({ site }: { site: Site }): JSX.Element => (
     <p id="label-count" data-count={site.album.labels.length}>
       {statusOf(site).title}
     </p>
-    {site.state.sending.stage === 'unsent' && site.maySend ? (
+    {site.sending.stage === 'unsent' && site.maySend ? (
       <SendNews site={site} />
     ) : (
       <button type="button" class="quiet" id="go-on" onClick={() => site.go('model')}>
