@@ -87,12 +87,15 @@ def label_in_csv(site_folder: Path, numbers: Iterable[int], instead: Mapping[int
     edited.replace(file)
 
 
-def write_teacher(folder: Path) -> Path:
-    """Write the SigLIP into a new folder, for ``--model``, and return that. Its texts' last layer is solved for."""
+def write_teacher(folder: Path, names: Sequence[str] = CLASSES) -> Path:
+    """Write the SigLIP into a new folder, for ``--model``, and return that. Its texts' last layer is solved for.
+
+    Each of ``names`` must contain its class, and be short.
+    """
     write_siglip(folder)
     _change(folder, np.eye(WIDTH))
     files = SiglipFiles(str(folder))
-    texts = embed_texts(files, captions_of(CLASSES, {}), threads=1)
+    texts = embed_texts(files, captions_of(names, {}), threads=1)
     features = _features(files, [photo(number) for number in range(4 * PERIOD)])
     guesses = [(number - is_rare(number)) % len(CLASSES) for number in range(len(features))]
     # The ridge keeps the captions close to the photos, so that their cosines are large.

@@ -39,7 +39,11 @@ class SiteTab:
         """Yield an empty tab in a browser profile of its own. The page must not throw."""
         async with await browser.new_context(**(LAPTOP | options)) as context:
             tab = cls.on(await context.new_page())
-            yield tab
+            try:
+                yield tab
+            except Exception as error:
+                error.add_note(f"The page has thrown {tab.errors}, and shows:\n{await tab['body'].inner_text()}")
+                raise
             assert tab.errors == []
 
     @classmethod
