@@ -40,9 +40,9 @@ class Encoded(NamedTuple):
         return Training([self.raw_labels[photo] for photo in photos], self.truth[photos], self.classes)
 
 
-def encoded(photos: Photos) -> Encoded:
-    """Pass the photos through SigLIP 2."""
-    classes = sorted(set(photos.values()))
+def encoded(photos: Photos, classes: Sequence[str] = ()) -> Encoded:
+    """Pass the photos through SigLIP 2. Without ``classes``, the teacher gets those of these photos."""
+    classes = classes or sorted(set(photos.values()))
     model = Siglip(SIGLIP, shared_features())
     classifier = ZeroShotClassifier(model, classes, LabellerSettings().min_probability_of(SIGLIP), {})
 

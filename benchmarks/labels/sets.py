@@ -35,6 +35,7 @@ _LEAVES = {
 }
 _OF_A_DOMAIN = 125
 _FLOWERS = {"roses": "rose", "sunflowers": "sunflower", "tulips": "tulip"}
+_GESTURES = {"c0": "rock", "c1": "paper", "c2": "scissors"}
 
 
 class PhotoSet(NamedTuple):
@@ -141,6 +142,19 @@ def _leaves(clone: Path) -> tuple[Photos, Photos]:
     return _halves(shuffled(files, lambda photo: _LEAVES[photo.parent.name]))
 
 
+def _hands(clone: Path) -> tuple[Photos, Photos]:
+    """Alessandro Giusti's hands that play rock, paper, scissors, from 2017 and 2018.
+
+    Each folder from D1 to D9 is from another day and other people. The test photos are those of the later days.
+    """
+
+    def of_days(days: str) -> Photos:
+        files = clone.glob(f"datasets/final/D[{days}]/c?/*.jpg", case_sensitive=False)
+        return shuffled(files, lambda photo: _GESTURES[photo.parent.name])
+
+    return of_days("1-4"), of_days("5-9")
+
+
 def office_domains(clones: Path) -> list[tuple[Photos, Photos]]:
     """Gong et al. 2012: ten office things from four sources. Return the training and the test photos of each."""
     clone = FURTHER_SETS["cameras"].clone_in(clones)
@@ -159,5 +173,6 @@ SETS = {
 FURTHER_SETS = {
     "cameras": PhotoSet("ChristophRaab/Office_Caltech_DA_Dataset", _cameras, 220, 150, is_tuned=True),
     "leaves": PhotoSet("pratikkayal/PlantDoc-Dataset", _leaves, 280, 200),
+    "hands": PhotoSet("alessandro-giusti/rock-paper-scissors", _hands, 300, 300),
 }
 """These are measured only on request."""

@@ -69,7 +69,11 @@ class Site:
 def shared_head(photos: Encoded, sites: Sequence[Site], labels: Sequence[int], group_size: int = MIN_COUNT) -> Floats:
     """Return the server's head if each site has this many labels."""
     updates = [site.update(count, group_size) for site, count in zip(sites, labels, strict=True)]
-    sent = [update for update in updates if update is not None]
+    return head_from(photos, [update for update in updates if update is not None])
+
+
+def head_from(photos: Encoded, sent: Sequence[Indices]) -> Floats:
+    """Return the server's head for these updates. Without any, it is the teacher's."""
     shape = HeadShape(len(photos.classes), photos.teacher.width)
     total = TaughtSums.read(np.sum(sent, axis=0), shape) if sent else None
     return taught_head(total, photos.teacher, photos.classes)
