@@ -39,11 +39,11 @@ _WATCH_LABELS = """{
   };
   const time = ({ target, timeStamp }) => {
     if (!target.closest('.choices button')) return;
-    const said = () => document.querySelector('.last-step')?.textContent;
-    const before = said();
+    const lastStep = () => document.querySelector('.last-step')?.textContent;
+    const before = lastStep();
     const shown = new Promise((end) => {
       const observer = new MutationObserver(() => {
-        if (said() === before) return;
+        if (lastStep() === before) return;
         observer.disconnect();
         end(drawn());
       });
@@ -147,8 +147,10 @@ async def owner_of(invitation: Invitation, truth: Mapping[str, str]) -> AsyncIte
     with tempfile.TemporaryDirectory(dir=Path.cwd()) as profile:
         async with async_playwright() as playwright:
             flags = [flag for flag in FLAGS if flag != WIDE_VECTORS]
-            options = {"executable_path": find_chromium(), "args": flags, "chromium_sandbox": os.geteuid() != 0}
-            async with await playwright.chromium.launch_persistent_context(profile, **LAPTOP | options) as context:
+            context = await playwright.chromium.launch_persistent_context(
+                profile, executable_path=find_chromium(), args=flags, chromium_sandbox=os.geteuid() != 0, **LAPTOP
+            )
+            async with context:
                 await context.add_init_script(_WATCH_LABELS)
                 tab = SiteTab.on(context.pages[0])
                 await tab.open(link_of(*invitation))

@@ -7,10 +7,10 @@ real ones. The other sets are dealt by a Dirichlet distribution for each class, 
 **Clicks** include the one on the link, three in the browser's dialogs for a folder, and one each time that the list of
 classes has to be scrolled by its height. The figure is that of the owner with the most.
 
-**Accuracy** is that of the last model on the set's test photos. It stands beside that of the code of Python sites and
-the server, with the same labels on the same photos. An owner has fewer than 100 photos, so no site draws test photos at
-random. A Python site sends its first sums before any label, and its groups then stay, whereas a tab forms them after
-the labels. So a further figure has Python sites that also wait, and differs from the tabs only in pixels and features.
+**Accuracy** is the last model's, on the set's test photos. For comparison, the code of Python sites and the server gets
+the same labels on the same photos. An owner has fewer than 100 photos, so no site draws test photos at random.
+A Python site sends its first sums before any label, and its groups then stay, whereas a tab forms them after the
+labels. So a further figure has Python sites that also wait, and differs from the tabs only in pixels and features.
 
 The part ``size`` measures one tab with many photos: see ``tab_size.py``.
 """
@@ -147,7 +147,7 @@ async def measure_set(name: str, clones: Path, count: int, each: int, tested: in
     train, test = of_set.read(of_set.clone_in(clones))
     classes = sorted({*train.values(), *test.values()})
     albums, test = albums_of(name, train, count, each), dict(islice(test.items(), tested or of_set.tested))
-    owners = []
+    owners: list[Owner] = []
     with run_of(name, count, classes) as invitations:
         for invitation, album in zip(invitations, albums, strict=True):
             owner, number = await visit(invitation, album, Path(f"{name}-{len(owners)}"))
