@@ -102,7 +102,9 @@ def test_a_viewer_gets_figures_of_at_least_two_sites_and_no_reasons() -> None:
         events.RunFinished(run=RUN, status="failed", rounds=1, reason="bern has 3 rows"),
     ):
         assert shown(VIEWER, failure, scope) == changed(failure, reason="")
-        assert shown(Grant("site-bern", "site", site="bern"), failure, scope) == failure
+        # The reason why there are no scores has the problem of each site.
+        for_sites = changed(failure, reason="") if isinstance(failure, events.EvaluationFailed) else failure
+        assert shown(Grant("site-lyon", "site", site="lyon"), failure, scope) == for_sites
 
 
 @pytest.mark.parametrize(
