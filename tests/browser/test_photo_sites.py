@@ -108,7 +108,7 @@ async def test_from_the_form_to_links_models_and_the_end(chromium: Browser, shel
         assert model.suggested_filename == "parts-round-2-model.zip"
         assert any(name.endswith(".onnx") for name in zipfile.ZipFile(await model.path()).namelist())
         await expect(page.get_by_role("button", name="Make the next model")).to_be_disabled()
-        await expect(page.locator("#run-status")).to_contain_text("No owner is here to send now")
+        await expect(page.locator("#run-status")).to_contain_text("It has learned from 36 photos of 1 owner.")
         await page.get_by_role("button", name="End the run").click()
         await page.get_by_role("dialog").get_by_role("button", name="End the run").click()
         await expect(title).to_have_text("The run has ended with model 2")

@@ -31,19 +31,19 @@ async def test_the_report_shows_three_models_and_no_curve(chromium: Browser, vie
         await go(page, f"runs/{RUN}")
         await expect(page.locator("#rounds tbody tr")).to_have_text(
             [
-                re.compile(r"Round 2 Accuracy 80 photos87.5%85.0%55.0%2 sites3 owners"),
-                "Agreement 100 photos90.0%99.0%80.0%1 site",
-                re.compile(r"Round 1 Accuracy 80 photos92.5%85.0%55.0%2 sites3 owners"),
-                "Agreement 100 photos90.0%99.0%80.0%1 site",
+                re.compile(r"Model 2 Accuracy 80 photos87.5%85.0%55.0%2 owners3 owners300 photos of 3 owners"),
+                "Agreement 100 photos90.0%99.0%80.0%1 owner",
+                re.compile(r"Model 1 Accuracy 80 photos92.5%85.0%55.0%2 owners3 owners300 photos of 3 owners"),
+                "Agreement 100 photos90.0%99.0%80.0%1 owner",
             ]
         )
-        await expect(page.locator("#rounds")).to_contain_text("Labels and photos differ between rounds")
+        await expect(page.locator("#rounds")).to_contain_text("Labels and photos change over time")
         for view, shared in (("", "87.5%"), ("/rounds/1", "92.5%")):
             await go(page, f"runs/{RUN}{view}")
             await expect(accuracy.locator("li")).to_have_text(
                 [f"Shared model{shared}", "Own model85.0%", "Teacher55.0%"]
             )
-            await expect(accuracy).to_contain_text("accuracy on 80 test photos at 2 of 4 sites")
+            await expect(accuracy).to_contain_text("accuracy on 80 test photos from 2 of 4 owners")
             await expect(accuracy).to_contain_text("Too few photos to tell whether it beats the own model")
             await expect(agreement).not_to_contain_text(re.compile("accuracy|points", re.IGNORECASE))
             await expect(page.locator("[data-site=porto]")).to_contain_text("too few photos")

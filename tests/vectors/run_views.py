@@ -569,7 +569,7 @@ def side_by_side(*, is_cancelled: bool = True) -> Case:
                 case.add(assigned(site, round=number).model_copy(update={"shard": None, "labels": ()}))
                 case.add(update(site, site, round=number))
             case.add(closed(case.view.sequence, round=number, accepted=3))
-            head = HeadCounts(answers=300, trusted=0, doubted=0, first_removable=1, unconfirmed=(2,))
+            head = HeadCounts(answers=300, trusted=0, doubted=0, first_removable=1, sites=sites[:3], unconfirmed=(2,))
             case.add(published(number).model_copy(update={"head": head}))
         counts = {
             "bern": SideBySide(measure="accuracy", photos=40, teacher=20, own=33, shared=shared),

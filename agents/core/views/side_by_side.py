@@ -7,21 +7,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.schemas.side_by_side import PooledSideBySide, SideBySide
 from fedbus.agents.core.views.chance import shown_change, verdict_on
 from fedbus.data.wording import listed, number_of
 
 AGREEMENT_CAVEAT = (
-    "Agreement is not accuracy: it counts how often a model repeats a site's present labels and guesses. That favours "
-    "the own model, which has learnt them, and without labels the teacher."
+    "Agreement is not accuracy: it counts how often a model repeats an owner's present labels and guesses. That "
+    "favours the own model, which has learnt them, and without labels the teacher."
 )
 HOW_TO_GET_ACCURACY = (
-    "For accuracy, label the test photos on the site's review page, if it has any, or add photos in test/CLASS/."
+    "For accuracy, label the test photos on the review page, if there are any, or add photos in test/CLASS/."
 )
 OWN_IS_AHEAD = (
-    "An own model is fitted to its site's mix of classes, so it can score higher there. More labels at all sites help "
-    "the shared model."
+    "An own model is fitted to its owner's mix of classes, so it can score higher there. More labels from all owners "
+    "help the shared model."
 )
 UNCONFIRMED = "Nobody has confirmed these classes with a label, so the model knows them only from the teacher"
 MOST_NAMED_CLASSES = 10
@@ -43,6 +44,16 @@ def figures_text(counts: SideBySide, where: str = "") -> str:
 def pooled_text(pool: PooledSideBySide) -> str:
     """Return ``figures_text`` with the number of sites."""
     return figures_text(pool, f" at {number_of(len(pool.users), 'sites')}")
+
+
+def contents_text(head: HeadCounts | None) -> str:
+    """Return a text such as "82 photos of 2 sites", or "" for a model without sums of sites.
+
+    It includes the sums that stand from earlier rounds, which the updates of a round do not show.
+    """
+    if not (head and head.sites):
+        return ""
+    return f"{number_of(head.answers, 'photos')} of {number_of(len(head.sites), 'sites')}"
 
 
 def remarks_on(counts: SideBySide) -> tuple[str, ...]:

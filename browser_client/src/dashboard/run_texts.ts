@@ -2,6 +2,7 @@
 import { traitsOf } from '../runs/contents';
 import type { RunView } from '../runs/run_view';
 import type { Pool } from '../runs/visitors';
+import type { HeadCounts } from '../schemas/generated/events';
 import { quantity, toSignificant } from './format';
 
 /** Name a round in the middle of a sentence. */
@@ -9,8 +10,12 @@ export const roundName = (round: number): string => (round === 0 ? 'the base mod
 
 export const modelName = (round: number): string => (round === 0 ? roundName(0) : `the model of round ${round}`);
 
-export const roundRange = ({ first, last }: Pick<Pool, 'first' | 'last'>): string =>
-  first === last ? `round ${last}` : `rounds ${first} to ${last}`;
+export const roundRange = ({ first, last }: Pick<Pool, 'first' | 'last'>, noun = 'round'): string =>
+  first === last ? `${noun} ${last}` : `${noun}s ${first} to ${last}`;
+
+/** Say what is in a model of owners who label their photos: "82 photos of 2 owners". */
+export const contentsText = ({ answers, sites }: HeadCounts): string =>
+  `${quantity(answers, 'photos')} of ${quantity(sites.length, 'owners')}`;
 
 /**
  * Describe what an accuracy that a website's visitors have reported rests on: "60 new examples in rounds 3 to 4".

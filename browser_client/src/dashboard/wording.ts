@@ -10,6 +10,8 @@ import { roundName } from './run_texts';
 type Started = DataOf<'fedbus.run.started'>;
 
 const OF_USERS = {
+  /** What the page of a run calls a round. */
+  round: 'round',
   /** Who does a task, for the middle of a sentence. */
   worker: 'a client',
   /** What the size of a user's data is counted in. */
@@ -63,6 +65,15 @@ const OF_SITES: Wording = {
   trainedModel: () => 'together',
 };
 
+/** Owners of unlabelled photos make a model each time they send, so their page counts models instead of rounds. */
+const OF_OWNERS: Wording = {
+  ...OF_SITES,
+  round: 'model',
+  whose: (users) => `that stay with ${quantity(users, 'owners')}`,
+  modelFile: (round) => `Model ${round} (ONNX)`,
+  exported: (round) => `files of model ${round}`,
+};
+
 /** With visitors, the run's number of `users` is that of the places in each round. */
 const OF_VISITORS: Wording = {
   ...OF_USERS,
@@ -107,6 +118,7 @@ const OF_STUDIES: Wording = {
 export function wordingOf(has: ListedContents): Wording {
   if (has.study) return OF_STUDIES;
   if (has.places) return OF_VISITORS;
+  if (has.rounds_on_request) return OF_OWNERS;
   const wording = has.labels ? OF_USERS : OF_SITES;
   return has.coefficients ? { ...wording, ...OF_FITS } : wording;
 }

@@ -2,6 +2,7 @@
  * Derives how far each owner of unlabelled photos has come. Owners come on different days, and a model has the latest
  * sums of each, so the newest round does not show who has sent.
  */
+import { newestRound } from './result';
 import { isCounted } from './round_view';
 import type { RunView } from './run_view';
 import type { RealUser } from './site_joins';
@@ -10,8 +11,6 @@ import type { RealUser } from './site_joins';
 export interface Sending {
   readonly at: string;
   readonly round: number;
-  /** Whether the round has its model. */
-  readonly isInModel: boolean;
   /** The number of photos. It is 0 if masks hide it. */
   readonly photos: number;
 }
@@ -23,16 +22,23 @@ export interface Owner {
   readonly site: RealUser;
   readonly stage: Stage;
   readonly sent: Sending | null;
+  /** Whether the newest model has sums of this owner, from whichever round. */
+  readonly isInModel: boolean;
   readonly isHere: boolean;
 }
 
-/** Return the owners in the order of the run's settings. `connections` has the state of each site, if it is known. */
+const ALPHABET = new Intl.Collator('en', { numeric: true });
+
+/** Return the owners in alphabetical order. `connections` has the state of each site, if it is known. */
 export function ownersOf(view: RunView, connections: ReadonlyMap<string, string>): Owner[] {
   const sendings = latestSendings(view);
-  return [...view.real_users.values()].map((site) => {
+  const inModel = new Set(view.rounds.get(newestRound(view))?.head?.sites);
+  const sites = [...view.real_users.values()].sort((a, b) => ALPHABET.compare(a.user, b.user));
+  return sites.map((site) => {
     const sent = sendings.get(site.user) ?? null;
     const connection = connections.get(site.user);
-    return { site, sent, stage: stageOf(site, sent, connection), isHere: connection === 'connected' };
+    const stage = stageOf(site, sent, connection);
+    return { site, sent, stage, isInModel: inModel.has(site.user), isHere: connection === 'connected' };
   });
 }
 
@@ -44,11 +50,11 @@ export const hasLeft = ({ stage }: Owner): boolean => ['revoked', 'withdrawn', '
 
 function latestSendings({ rounds }: RunView): Map<string, Sending> {
   const sendings = new Map<string, Sending>();
-  for (const { round, tasks, failed, model } of rounds.values()) {
+  for (const { round, tasks, failed } of rounds.values()) {
     if (failed) continue;
     for (const task of [...tasks.values()].filter(isCounted)) {
       const { user, submitted_at, trained_examples } = task;
-      sendings.set(user, { at: submitted_at!, round, isInModel: model !== null, photos: trained_examples });
+      sendings.set(user, { at: submitted_at!, round, photos: trained_examples });
     }
   }
   return sendings;

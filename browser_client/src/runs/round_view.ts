@@ -12,6 +12,7 @@ import { NO_FAULT } from '../schemas/generated/constants';
 import {
   EXCUSED,
   type Halves,
+  type HeadCounts,
   type Progress,
   type RoundPrivacy,
   type Score,
@@ -97,6 +98,8 @@ export interface RoundView {
   isDropped: boolean;
   /** Number of users without an update when the round closed. */
   missing: number | null;
+  /** What the new model rests on, if it is solved from class sums. That includes the sums of earlier rounds. */
+  head: HeadCounts | null;
   /** The digest of the round's new model, and below its score. */
   model: string | null;
   score: Score | null;
@@ -158,6 +161,7 @@ export function newRoundView(
     failed: false,
     isDropped: false,
     missing: null,
+    head: null,
     model: null,
     score: null,
     halves: null,
@@ -287,6 +291,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       // The updates were combined into a new model. A round gets either one model or one failure.
       if (view.failed || view.model !== null) break;
       Object.assign(view, { model: event.data.model.sha256, privacy: event.data.privacy, published_at: time });
+      view.head = event.data.head;
       rejectOutliers(view, event.data, time);
       break;
     case 'fedbus.model.evaluated':

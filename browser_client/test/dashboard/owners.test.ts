@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { ownerNames } from '../../src/dashboard/owners/names';
 import { all, click, one, textOf, texts, useDom } from '../dom';
 import { Story } from './story';
-import { has, lines, redraw, reply, visit, WATCHER } from './visit';
+import { has, lines, redraw, reply, table, visit, WATCHER } from './visit';
 
 useDom();
 
@@ -18,7 +18,7 @@ const button = (caption: string): HTMLButtonElement =>
 
 /** Add a round in which one owner sends. The model has the sums of the sites `inModel`. */
 function sends(story: Story, round: number, user: string, inModel = [user]): Story {
-  const head = { answers: 1, trusted: 0, doubted: 0, first_removable: 0, classes: 3, features: 4, sites: inModel };
+  const head = { answers: 40 * inModel.length, trusted: 0, doubted: 0, first_removable: 0, sites: inModel };
   story.add('user.joined', { user }).plan(round, [user], { quorum: 1 });
   return story.submit(round, user, { trained_images: 40 }).close(round).publish(round, { head });
 }
@@ -35,7 +35,7 @@ test.each([
 
 test('says how far each owner has come, without a command or a warning about closed tabs', async () => {
   const story = started(['a', 'b', 'c', 'd', 'e', 'f', 'g']);
-  for (const [index, user] of ['c', 'e', 'f'].entries()) sends(story, index + 1, user);
+  for (const [index, user] of ['c', 'e', 'f'].entries()) sends(story, index + 1, user, ['c', user]);
   const problems = { b: 'undecided', d: 'few_photos', e: 'declined', g: 'declined' };
   for (const [user, problem] of Object.entries(problems)) story.add('user.joined', { user, problem });
   const obstacles = [{ kind: 'site', problem: 'waiting for a: it must run fedbus site join' }];
@@ -47,10 +47,27 @@ test('says how far each owner has come, without a command or a warning about clo
     ...['has not opened the link', 'has joined', 'has sent', 'too few photos'],
     ...['withdrawn', 'revoked', 'has refused'],
   ]);
-  expect(lines('[data-site=c] .standing')[0]).toMatch(/Mar, \d\d:\d\d · in model 1 · 40 photos$/);
+  expect(lines('[data-site=c] .standing')[0]).toMatch(/Mar, \d\d:\d\d · in model 3 · 40 photos$/);
   expect(lines('.owner:has(.here)')).toEqual(['b here now']);
   expect(lines('#sites, #run-status').join()).not.toContain('fedbus');
   expect(one('#run-status').dataset.state).toBe('done');
+});
+
+test('counts the sums of earlier rounds as part of the newest model, unless it has left them out', async () => {
+  const story = started(['Cara', 'anna', 'ben']);
+  sends(story, 1, 'Cara');
+  sends(story, 2, 'anna', ['Cara', 'anna']);
+  sends(story, 3, 'ben', ['anna', 'ben']);
+  await visit(RUN, story);
+  expect(texts('.owners b')).toEqual(['anna', 'ben', 'Cara']);
+  expect(texts('.standing').map((text) => text.split(' · ')[1])).toEqual([
+    'in model 3',
+    'in model 3',
+    'not in model 3',
+  ]);
+  expect(textOf(one('#run-status'))).toContain('It has learned from 80 photos of 2 owners.');
+  expect(table('#rounds tbody')[0]).toMatch(/^Model 3 .* ben \| 80 photos of 2 owners/);
+  expect(lines('#sites, #run-status, #quality, #subject, #rounds').join()).not.toMatch(/\b(round|site)s?\b/i);
 });
 
 test.each([

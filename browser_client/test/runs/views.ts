@@ -51,6 +51,7 @@ const roundJson = (round: RoundView): object => ({
     'leavesLate',
     'halves',
     'evaluation',
+    'head',
     'hostile',
     'compared',
     'has',

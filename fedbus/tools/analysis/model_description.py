@@ -85,7 +85,7 @@ def _side_by_side_paragraphs(model: RunModel) -> list[str]:
     """Return the paragraphs on a model of sites whose photos a teacher labels. Other models get none."""
     if not model.labeller or model.has_prepared_rows or model.score:
         return []
-    paragraphs = []
+    paragraphs = [f"It has learned from {model.contents}."] if model.contents else []
     if model.own_scores:
         figures, *remarks = model.own_scores
         paragraphs.append(" ".join([f"At this site, {figures}.", *remarks]))

@@ -26,6 +26,7 @@ from fedbus.agents.core.schemas.side_by_side import PooledSideBySide
 from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.contents import contents_of, scores_complete_rows
 from fedbus.agents.core.views.result import is_chosen, result_of
+from fedbus.agents.core.views.side_by_side import contents_text
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.artifacts.code_manifest import CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError
@@ -107,6 +108,7 @@ class RunModel:
         unlearned: the indices of the classes of which it has seen no example.
         why_untrained: why it has learned nothing, or an empty text. Such a model cannot be exported.
         side_by_side: if a teacher labels the sites' photos, their pooled scores in place of ``score``.
+        contents: in such a run, how many photos of how many sites it has learned from, in words.
         unconfirmed: in such a run, the classes that nobody has given to a photo.
         own_scores: in such a run, the lines on what the exporting site has measured itself.
     """
@@ -142,6 +144,7 @@ class RunModel:
     side_by_side: tuple[PooledSideBySide, ...] = ()
     unconfirmed: tuple[str, ...] = ()
     own_scores: tuple[str, ...] = ()
+    contents: str = ""
 
     @property
     def outputs(self) -> tuple[int, ...]:
@@ -256,6 +259,7 @@ async def fetched_model(
             unlearned=unlearned,
             why_untrained=why_untrained,
             side_by_side=evaluation.side_by_side if evaluation else (),
+            contents=contents_text(head),
             unconfirmed=tuple(dataset.classes[index] for index in head.unconfirmed) if head else (),
         )
 

@@ -170,7 +170,7 @@ def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
     columns = _columns_of(view, _ROUND_COLUMNS)
     columns |= {measure.key: float for measure in measures}
     if view.has.side_by_side:
-        columns |= _SIDE_BY_SIDE_COLUMNS
+        columns |= _SIDE_BY_SIDE_COLUMNS | {"sites_in_model": int, "photos_in_model": int}
     if view.has.named_users:
         columns["scored_by"] = str
     select = itemgetter(*columns)

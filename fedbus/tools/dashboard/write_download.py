@@ -80,8 +80,8 @@ async def _write_for_site(bus: Bus, started: RunStarted, number: int | None, fol
     manifest = ArtifactManifest.model_validate_json(await bus.objects.get(started.artifacts))
     form, roles = export_for_sites(manifest)
     async with fetched_model(bus, started, number, artifacts=all_pretrained(), roles=roles) as model:
-        # Both can be about a single other site.
-        without_sites = replace(model, doubts=(), side_by_side=())
+        # Each of these can be about a single other site.
+        without_sites = replace(model, doubts=(), side_by_side=(), contents="")
         return await asyncio.to_thread(write_model, without_sites, folder, (form,))
 
 

@@ -19,6 +19,7 @@ from typing import Literal
 from fedbus.agents.core.rounds.asynchronous import AsynchronousRound
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import Rejection, attempt_of, is_attempt_of_stream
+from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
     EvaluationFailed,
@@ -214,6 +215,11 @@ class RoundView:
         if self.rules.closed is None or not self.compared_examples:
             return None
         return self.agreeing_examples / self.compared_examples
+
+    @property
+    def head(self) -> HeadCounts | None:
+        """What the round's model rests on, if it is solved from class sums. That includes sums of earlier rounds."""
+        return self.rules.published.head if self.rules.published else None
 
     @property
     def seconds(self) -> float | None:

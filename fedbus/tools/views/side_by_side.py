@@ -46,7 +46,7 @@ def side_by_side_of(view: RunView) -> SideBySideResult | None:
     with_scores = {*sites, *(site for pool in pooled for site in pool.users)}
     others = [user for name, user in view.real_users.items() if name not in with_scores]
     latest = {user.user: _latest_scores(user) for user in others}
-    head = round_.rules.published.head if round_.rules.published else None
+    head = round_.head
     return SideBySideResult(
         round=number,
         pooled=pooled,

@@ -5,6 +5,7 @@ import { newestRound } from '../../runs/result';
 import { countedUpdates } from '../../runs/round_view';
 import { currentRound, endedRound, isBetweenRounds, type RunView } from '../../runs/run_view';
 import { NAMES_IN_A_LINE, quantity, shortList } from '../format';
+import { contentsText } from '../run_texts';
 
 /** The `Situation` of such a run. Its step is `next-round` only if that round could change the model. */
 interface ModelSituation {
@@ -14,27 +15,20 @@ interface ModelSituation {
   readonly step: 'next-round' | 'await-owners';
 }
 
-const BY_ITSELF = 'Whenever an owner sends from a browser, a new model is made without you.';
-
 /** Return the situation of a run whose first round is requested, and that has no fault. */
-export function modelSituation(
-  view: RunView,
-  connections: ReadonlyMap<string, string>,
-  sitesInModel: readonly string[] = [],
-): ModelSituation {
+export function modelSituation(view: RunView, connections: ReadonlyMap<string, string>): ModelSituation {
   const newest = newestRound(view);
   const owners = ownersOf(view, connections);
   if (!isBetweenRounds(view) && newest < view.rounds_planned) return duringRound(view, owners);
   const ended = view.rounds.get(endedRound(view))!;
-  const inModel = owners.filter(({ site }) => sitesInModel.includes(site.user));
-  const sentences = [];
-  if (inModel.length > 0)
-    sentences.push(`It has learned from ${inModel.length} of ${quantity(owners.length, 'owners')}.`);
-  if (ended.isDropped) sentences.push(`Round ${ended.round} has changed nothing: ${ended.ended}.`);
-  const gain = gainOfNextModel(owners, inModel);
-  sentences.push(BY_ITSELF, gain);
-  // Without the states of the sites, the page does not know who is here.
-  if (!gain && connections.size > 0) sentences.push('No owner is here to send now, so there is nothing to add.');
+  const head = view.rounds.get(newest)?.head;
+  const gain = gainOfNextModel(owners);
+  const sentences = [
+    head?.sites.length ? `It has learned from ${contentsText(head)}.` : '',
+    ended.isDropped ? `Model ${ended.round} was not made: ${ended.ended}.` : '',
+    'A new model comes when an owner sends.',
+    gain,
+  ];
   return {
     tone: newest === 0 ? 'working' : 'done',
     title: newest === 0 ? 'No model yet' : `Model ${newest} is ready`,
@@ -44,9 +38,10 @@ export function modelSituation(
 }
 
 /** Say what the button adds to the models that owners make by sending. The text is empty if it would add nothing. */
-function gainOfNextModel(owners: readonly Owner[], inModel: readonly Owner[]): string {
+function gainOfNextModel(owners: readonly Owner[]): string {
   const present = namesOf(owners.filter(canAnswer));
-  if (present) return `“Make the next model” also asks those who are here now to send: ${present}.`;
+  if (present) return `“Make the next model” fetches any changes from ${present}.`;
+  const inModel = owners.filter(({ isInModel }) => isInModel);
   const leavers = inModel.filter(hasLeft);
   const othersRemain = leavers.length < inModel.length;
   return leavers.length > 0 && othersRemain ? `“Make the next model” leaves out ${namesOf(leavers)}.` : '';

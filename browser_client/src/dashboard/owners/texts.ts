@@ -1,6 +1,7 @@
 /** Says how far owners of photos have come. Most have only a browser, so no text names a command. */
-import type { Owner, Sending, Stage } from '../../runs/owners';
+import type { Owner, Stage } from '../../runs/owners';
 import { problemOf } from '../../runs/real_users';
+import { newestRound } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { REFUSED_VERSIONS } from '../../schemas/generated/events';
 import type { SiteState } from '../../schemas/generated/gateway';
@@ -28,9 +29,11 @@ export function tallyOf(owners: readonly Owner[]): string {
 }
 
 /** Return what follows an owner's chip. `state` is what the gateway knows about the site. */
-export function detailsOf({ site, stage, sent }: Owner, view: RunView, state: SiteState | undefined): string {
+export function detailsOf(owner: Owner, view: RunView, state: SiteState | undefined): string {
+  const { site, stage, sent } = owner;
   const isOpen = view.finished_at === null;
   const onSums = sent && isOpen ? ' New models leave out what it has sent.' : '';
+  const holdsBack = isOpen && site.joined?.problem === 'held_back';
   switch (stage) {
     case 'unseen':
     case 'refused':
@@ -38,7 +41,7 @@ export function detailsOf({ site, stage, sent }: Owner, view: RunView, state: Si
     case 'joined':
       return isOpen ? 'Has not sent yet.' : 'Has sent nothing.';
     case 'sent':
-      return sendingText(sent!) + (isOpen && site.joined?.problem === 'held_back' ? ' · holds back its changes' : '');
+      return sendingText(owner, newestRound(view)) + (holdsBack ? ' · holds back its changes' : '');
     case 'few_photos':
       return `Only gets the models${isOpen ? ', until it has more photos' : ''}.${onSums}`;
     case 'withdrawn':
@@ -50,8 +53,11 @@ export function detailsOf({ site, stage, sent }: Owner, view: RunView, state: Si
   }
 }
 
-function sendingText({ at, round, isInModel, photos }: Sending): string {
-  const parts = [dayAndTime(at), `${isInModel ? 'in' : 'for'} model ${round}`];
+/** Sums stand until their owner replaces them, so the text names the `newest` model instead of their round. */
+function sendingText({ sent, isInModel }: Owner, newest: number): string {
+  const { at, round, photos } = sent!;
+  const inNewest = `${isInModel ? 'in' : 'not in'} model ${newest}`;
+  const parts = [dayAndTime(at), round > newest ? `for model ${round}` : inNewest];
   if (photos > 0) parts.push(quantity(photos, 'photos'));
   return parts.join(' · ');
 }
@@ -59,5 +65,5 @@ function sendingText({ at, round, isInModel, photos }: Sending): string {
 /** Describe the newest model that an owner has scored. It may have left before later ones. */
 export function scoresOf({ site }: Owner): string {
   const scored = [...site.evaluations.values()].filter(({ side_by_side }) => side_by_side !== null).at(-1);
-  return scored ? `Model ${scored.round}, ${sideBySideText(scored.side_by_side!)}` : '';
+  return scored ? `Last scored model ${scored.round}, ${sideBySideText(scored.side_by_side!)}` : '';
 }

@@ -242,9 +242,10 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
       {!view.has.held_out && <VisitorScore view={view} round={number} />}
       <VisitorCounts view={view} round={number} />
       {/* Masked updates report no counts (`user_figures`). Visitors, who take `places`, were counted just above. */}
-      {view.has.user_figures && !view.has.places && (
+      {view.has.user_figures && !view.has.places && !view.has.rounds_on_request && (
         <Figure value={round.trained_examples} label={wordingOf(view.has).processed(runStartOf(run))} />
       )}
+      {view.has.rounds_on_request && round.head && <Figure value={round.head.answers} label="photos in the model" />}
       {/* Updates are clipped and spend a privacy budget only if they come from gradient steps, and are not sums. */}
       {view.has.masks && view.has.training_steps && (
         <>

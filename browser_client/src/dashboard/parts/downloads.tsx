@@ -77,7 +77,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
   const buttons = (
     <div class="tools">
       {serves('exports') && hasModel && button(modelLabel, `rounds/${round}/model.zip`)}
-      {(serves('monitoring') || run.table) && button('Table of rounds (CSV)', 'rounds.csv')}
+      {(serves('monitoring') || run.table) && button(`Table of ${wording.round}s (CSV)`, 'rounds.csv')}
       {serves('report') && button('Report', 'report.html')}
       {serves('exports') && hasPhotos(run) && button('Report with photos', 'report-with-photos.zip')}
     </div>

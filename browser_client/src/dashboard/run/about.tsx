@@ -78,15 +78,17 @@ function evaluatorText(view: RunView): string {
 
 /** Say what the examples are and who has them. Name some classes, if their names matter, unlike those of tokens. */
 function dataText(view: RunView, manifest: Manifest | null): string {
-  const data = `${capital(thingsOf(view.kind))} ${wordingOf(view.has).whose(view.users)}`;
+  const things = view.has.rounds_on_request ? 'photos' : thingsOf(view.kind);
+  const data = `${capital(things)} ${wordingOf(view.has).whose(view.users)}`;
   if (manifest === null || !view.has.named_classes) return data;
   const { classes } = manifest.model;
   if (classes.length > MAX_NAMED_CLASSES) return `${data} (${quantity(classes.length, 'classes')})`;
   return `${data} (${shortList(classes.map(displayName), SHOWN_CLASSES)})`;
 }
 
-function trafficText({ cost: { total, rounds } }: RunView): string {
-  return `${byteSize(total.bytes_up)} up and ${byteSize(total.bytes_down)} down, in ${quantity(rounds.size, 'rounds')}`;
+function trafficText({ cost: { total, rounds }, has }: RunView): string {
+  const count = quantity(rounds.size, `${wordingOf(has).round}s`);
+  return `${byteSize(total.bytes_up)} up and ${byteSize(total.bytes_down)} down, in ${count}`;
 }
 
 /** Rough compressed size of the scripts and of the engine (onnxruntime-web) in a browser without a GPU. */

@@ -11,7 +11,7 @@ import { capital, counted, NONE, quantity } from '../format';
 import { errorText, furtherCriterion, metricBy, metricIn, metricOf, reportedCriteria, ownMetricIn } from '../metric';
 import { epsilonText } from '../parts/privacy';
 import type { ColumnHeading } from '../parts/tables';
-import { thingsOf } from '../run_texts';
+import { contentsText, thingsOf } from '../run_texts';
 import { wordingOf } from '../wording';
 
 interface RoundColumn {
@@ -84,7 +84,10 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
   if (shown.some((round) => rejectedTasks(round).length > 0)) yield { heading: 'Rejected', cell: rejectedCell };
   // Masked updates report no numbers of examples, a run with visitors has the counts above, and a fit only sums up
   // rows.
-  if (has.user_figures && !has.places && !has.coefficients) {
+  if (has.rounds_on_request) {
+    const title = 'All photos in the model, also those that were sent for earlier ones';
+    yield textColumn({ text: 'Trained on', title }, ({ head }) => (head ? contentsText(head) : NONE));
+  } else if (has.user_figures && !has.places && !has.coefficients) {
     const title = has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites';
     yield textColumn({ text: 'Trained on', title }, (round) => counted(round.trained_examples));
   }

@@ -14,6 +14,7 @@ import type { OpenRun } from '../model';
 import { Card, Chip, Link } from '../parts/elements';
 import { Table, usePage } from '../parts/tables';
 import { roundName, roundRange, thingsOf } from '../run_texts';
+import { wordingOf } from '../wording';
 import { useCommands } from './command';
 import { CommandResponse } from './command_response';
 import { roundColumns, showsOwnAccuracy } from './round_columns';
@@ -29,12 +30,14 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
   const commands = useCommands(run);
   const name = useRunName();
+  const noun = wordingOf(view.has).round;
+  const title = `${capital(noun)}s`;
   // When a run completes early, its next round may already have been requested. Leave that round out.
   const rounds = [...view.rounds.values()]
     .filter(({ round }) => round <= roundsNeeded(view))
     .sort((a, b) => b.round - a.round);
   const [shown, pager] = usePage(rounds, ROUNDS_PER_PAGE, (newest, oldest) =>
-    roundRange({ first: oldest.round, last: newest.round }),
+    roundRange({ first: oldest.round, last: newest.round }, noun),
   );
   if (rounds.length === 0) return null;
   const best = hasChoice(view) ? bestRound(view) : null;
@@ -50,7 +53,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const columns = roundColumns(view, shown);
   const poolHeadings = view.has.side_by_side ? POOL_HEADINGS : [];
   const head = [
-    'Round',
+    capital(noun),
     ...poolHeadings,
     ...columns.map(({ heading }) => heading),
     mayUndo && { text: null, class: 'undo' },
@@ -58,7 +61,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const row = (round: RoundView): JSX.Element => (
     <tr>
       <th scope="row" rowSpan={poolsOf(round).length || undefined}>
-        <Link to={{ view: 'round', run: name, round: round.round }}>Round {round.round}</Link>{' '}
+        <Link to={{ view: 'round', run: name, round: round.round }}>{`${capital(noun)} ${round.round}`}</Link>{' '}
         {round.isDropped && <Chip kind="unfinished">dropped</Chip>}
         {view.has.shared_model && <RoundMarks view={view} round={round} />}
         {round.round === chosen?.round && <Chip kind="best">{mark}</Chip>}
@@ -80,9 +83,9 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
     </tr>
   );
   return (
-    <Card title="Rounds" id="rounds" aside={pager}>
+    <Card title={title} id="rounds" aside={pager}>
       <CommandResponse commands={commands} />
-      <Table label="Rounds" class="rounds" head={head}>
+      <Table label={title} class="rounds" head={head}>
         {shown.map((round) => (
           <Fragment key={round.round}>
             {row(round)}

@@ -44,7 +44,7 @@ export function SideBySideCard({ run, round }: { run: OpenRun; round?: number })
       ) : (
         <div id="no-scores">
           <h2>No scores{run.playback.view.finished_at === null && ' yet'}</h2>
-          <p class="lead">Each site scores each model beside the teacher, and beside a model of its photos alone.</p>
+          <p class="lead">Owners score a model beside the teacher, and beside a model of their photos alone.</p>
         </div>
       )}
     </section>
@@ -77,9 +77,9 @@ function Scores({ run, result }: { run: OpenRun; result: SideBySideResult }): JS
 }
 
 function whyNotPooled({ playback }: OpenRun, round: number): string {
-  if (playback.latest('evaluation.failed', round) !== null) return 'No site has sent scores. Each sees its own.';
-  if (playback.view.finished_at !== null) return 'There are no scores of all sites together.';
-  return 'The scores of all sites together appear when each has measured the model or is excused.';
+  if (playback.latest('evaluation.failed', round) !== null) return 'No owner has sent scores. They see their own.';
+  if (playback.view.finished_at !== null) return 'There are no scores of all owners together.';
+  return 'The scores of all owners together appear when each has measured the model or is excused.';
 }
 
 /** Problems that only say that an owner was not there, or that the list of owners shows. */
@@ -98,7 +98,7 @@ function withoutScores({ playback: { view } }: OpenRun, round: number): string[]
 }
 
 function Pool({ pool, sites }: { pool: PooledSideBySide; sites: number }): JSX.Element {
-  const label = `${basisText(pool)} at ${pool.users.length} of ${quantity(sites, 'sites')}`;
+  const label = `${basisText(pool)} from ${pool.users.length} of ${quantity(sites, 'owners')}`;
   return (
     <div class="verdict" data-measure={pool.measure}>
       <div>
@@ -148,7 +148,7 @@ function Bars({ counts }: { counts: SideBySide }): JSX.Element {
 
 function Unconfirmed({ run, round }: { run: OpenRun; round: number }): JSX.Element | null {
   const { value: manifest } = useManifest(run);
-  const indices = run.playback.latestData('fedbus.model.published', round)?.head?.unconfirmed ?? [];
+  const indices = run.playback.view.rounds.get(round)?.head?.unconfirmed ?? [];
   if (indices.length === 0) return null;
   const names = indices.map((index) => manifest?.model.classes[index] ?? `class ${index + 1}`);
   return (
@@ -159,7 +159,7 @@ function Unconfirmed({ run, round }: { run: OpenRun; round: number }): JSX.Eleme
 }
 
 /** The headings of `PoolCells`. */
-export const POOL_HEADINGS = ['Measure', ...models.map((model) => capital(MODELS[model])), 'Scored at'];
+export const POOL_HEADINGS = ['Measure', ...models.map((model) => capital(MODELS[model])), 'Scored by'];
 
 /** The cells of one measure in the table of rounds. A round has no `pool` until its model is scored. */
 export function PoolCells({ pool }: { pool: PooledSideBySide | undefined }): JSX.Element {
@@ -180,7 +180,7 @@ export function PoolCells({ pool }: { pool: PooledSideBySide | undefined }): JSX
       {models.map((model) => (
         <td key={model}>{shareText(pool, model)}</td>
       ))}
-      <td title={pool.users.join(', ')}>{quantity(pool.users.length, 'sites')}</td>
+      <td title={pool.users.join(', ')}>{quantity(pool.users.length, 'owners')}</td>
     </>
   );
 }

@@ -49,8 +49,6 @@ export interface Presence {
   readonly devices: number | null;
   /** The state of each site's connection by its name, such as `connected` or `revoked`. Empty if they are unknown. */
   readonly sites: ReadonlyMap<string, string>;
-  /** The sites whose sums are in the newest model, if they label their own photos. */
-  readonly inModel?: readonly string[];
   /** The gateway's diagnosis. It is empty for a recorded file and during a replay. */
   readonly obstacles: readonly Obstacle[];
 }
@@ -70,7 +68,7 @@ export function situationOf(view: RunView, presence: Presence, shortfall = ''): 
   if (absentHelpers(view).length > 0 && view.status !== 'labelling') {
     return { tone: 'waiting', title, text: 'Secure aggregation needs all of its helpers.', step: 'see-helpers' };
   }
-  if (view.has.rounds_on_request && view.rounds.size > 0) return modelSituation(view, presence.sites, presence.inModel);
+  if (view.has.rounds_on_request && view.rounds.size > 0) return modelSituation(view, presence.sites);
   if (view.status === 'waiting') {
     const later = view.has.rounds_on_request ? '' : ' Later rounds follow by themselves.';
     return { tone: 'waiting', title, text: `The run is ready.${later}`, step: 'start' };

@@ -30,7 +30,6 @@ export function RunStatus({ run, children }: { run: OpenRun; children?: Componen
     now: isNow ? dashboard.now() : Date.parse(view.last_at!),
     devices: isNow ? (dashboard.clients?.length ?? null) : null,
     sites: useConnections(run),
-    inModel: view.has.rounds_on_request ? sitesInModel(run) : [],
     obstacles: isNow ? dashboard.obstaclesOf(view.run) : [],
   };
   const shortfall = shortfallOf(comparisonOf(run.playback));
@@ -78,9 +77,6 @@ export function RunStatus({ run, children }: { run: OpenRun; children?: Componen
     </>
   );
 }
-
-const sitesInModel = ({ playback }: OpenRun): readonly string[] =>
-  playback.latestData('fedbus.model.published')?.head?.sites ?? [];
 
 /** Show the run's name, its chips and its menu. */
 function RunHeading({ run, status, isPoor }: { run: OpenRun; status: string; isPoor: boolean }): JSX.Element {

@@ -38,9 +38,9 @@ export const ADVICE_ON_OWN_CLASSES = 'describe what each class looks like in a C
 export const ADVICE_ON_BACKBONE = 'add photos or correct some labels; if you chose a small --model, try google/siglip2-base-patch16-224';
 /** Remarks on the scores of sites whose photos a teacher labels. */
 export const SIDE_BY_SIDE = {
-  on_agreement: 'Agreement is not accuracy: it counts how often a model repeats a site\'s present labels and guesses. That favours the own model, which has learnt them, and without labels the teacher. For accuracy, label the test photos on the site\'s review page, if it has any, or add photos in test/CLASS/.',
-  own_is_ahead: 'An own model is fitted to its site\'s mix of classes, so it can score higher there. More labels at all sites help the shared model.',
-  on_rounds: 'Labels and photos differ between rounds. So compare the three models within a row, and two rounds only roughly.',
+  on_agreement: 'Agreement is not accuracy: it counts how often a model repeats an owner\'s present labels and guesses. That favours the own model, which has learnt them, and without labels the teacher. For accuracy, label the test photos on the review page, if there are any, or add photos in test/CLASS/.',
+  own_is_ahead: 'An own model is fitted to its owner\'s mix of classes, so it can score higher there. More labels from all owners help the shared model.',
+  on_rounds: 'Labels and photos change over time. So compare the three scores within a row, and two rows only roughly.',
   unconfirmed: 'Nobody has confirmed these classes with a label, so the model knows them only from the teacher',
 };
 /** From this mean AUC on, probabilities tell classes apart. */

@@ -204,6 +204,7 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
     accepted = view.counted
     cost = run.cost.rounds.get(view.number)
     published = view.rules.published
+    head = view.head if run.has.side_by_side else None
     failed = view.rules.failed
     figures = view.evaluation.updated.figures() if view.evaluation else {}
     rejected = [task for _, task in sorted(view.tasks.items()) if task.state == "rejected"]
@@ -233,6 +234,8 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
         privacy=view.privacy,
         scored_by=view.evaluation.users if view.evaluation else (),
         side_by_side=view.evaluation.side_by_side if view.evaluation else (),
+        sites_in_model=len(head.sites) if head else None,
+        photos_in_model=head.answers if head else None,
         new_examples=visitors.examples[view.number] if visitors else None,
         corrections=visitors.corrections[view.number] if visitors and run.has.classes else None,
         went_back_to=run.visitors.went_back.get(view.number) if run.visitors else None,

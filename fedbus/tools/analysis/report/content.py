@@ -119,6 +119,8 @@ class RoundReport(_Figures, _Numbered):
     side_by_side: tuple[PooledSideBySide, ...] = optional(
         (), "only if a teacher labels the sites' photos: the scores, on the labels of this round"
     )
+    sites_in_model: int | None = optional(None, "only then: sites with sums in the model, also from earlier rounds")
+    photos_in_model: int | None = optional(None, "only then: the photos in those sums")
     new_examples: int | None = optional(None, "examples that visitors report for the first time")
     corrections: int | None = optional(None, "those of them that the model got wrong")
     went_back_to: int | None = optional(None, "round of the starting model, if the operator went back")

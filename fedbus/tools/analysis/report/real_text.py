@@ -44,9 +44,11 @@ def _side_by_side_rounds(report: RunReport) -> TextTable:
     rows = []
     for model in report.rounds[-MAX_ROUNDS:]:
         first, *further = [count_cells(pool) for pool in model.side_by_side] or [(NONE,) * len(POOL_HEADINGS)]
-        rows.append((str(model.round), *first, _updates_cell(model, report.users), _seconds_cell(model)))
-        rows += [(str(model.round), *cells, "", "") for cells in further]
-    return TextTable(f"{report.run}: {report.status}", ("round", *POOL_HEADINGS, "updates", "seconds"), rows)
+        in_model = NONE if model.sites_in_model is None else f"{model.sites_in_model}/{report.users}"
+        rows.append((str(model.round), *first, _updates_cell(model, report.users), in_model, _seconds_cell(model)))
+        rows += [(str(model.round), *cells, "", "", "") for cells in further]
+    headings = ("round", *POOL_HEADINGS, "updates", "in model", "seconds")
+    return TextTable(f"{report.run}: {report.status}", headings, rows)
 
 
 def _site_rounds(report: RunReport, models: Sequence[RoundReport]) -> TextTable:

@@ -10,7 +10,7 @@ from fedbus.tools.analysis.text_tables import TextTable
 from fedbus.tools.views.side_by_side import SideBySideResult
 
 ROUNDS_CAVEAT = (
-    "Labels and photos differ between rounds. So compare the three models within a row, and two rounds only roughly."
+    "Labels and photos change over time. So compare the three scores within a row, and two rows only roughly."
 )
 POOL_HEADINGS = ("measure", "photos", "teacher", "own", "shared")
 """Headings of ``count_cells`` in the table of rounds. They are short, so that it fits 80 columns."""

@@ -29,7 +29,7 @@ from fedbus.agents.core.schemas.real_users import EXCUSED, NO_NEW_SUMS
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.core.views.metric import criterion_text, leading_measure
-from fedbus.agents.core.views.side_by_side import figures_text, pooled_text
+from fedbus.agents.core.views.side_by_side import contents_text, figures_text, pooled_text
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import first_of, number_of
 from fedbus.tools.cli.watching.run_phrases import (
@@ -117,14 +117,16 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data if data.side_by_side:
             figures = "; ".join(map(pooled_text, data.side_by_side))
-            return f"round {data.round}: {figures}; {_round_figures(view.rounds[data.round], view)}"
+            round_ = view.rounds[data.round]
+            contents = _contents(round_, round_.counted)
+            return f"round {data.round}: {figures}; {_round_figures(round_, view)}; new model of {contents}"
         case ModelEvaluated() as data:
             return _evaluation_line(data, view) + _held_back_clause(view, data.round)
         # No site has sent scores, which only the wording of the reason shows. Sites may keep their scores, so the line
         # does not call this a failure.
         case EvaluationFailed() as data if data.reason.startswith("no scores"):
-            updates = number_of(view.rounds[data.round].counted, "updates")
-            return f"round {data.round}: new model of {updates}, no scores"
+            round_ = view.rounds[data.round]
+            return f"round {data.round}: new model of {_contents(round_, round_.counted)}, no scores"
         case EvaluationFailed() as data:
             held_back = _held_back_clause(view, data.round)
             return f"round {data.round}: the model could not be evaluated: {data.reason}{held_back}"
@@ -218,7 +220,7 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
         case ModelPublished() as data if data.head and view.has.shared_model:
             return log_line(stored, view)
         case ModelPublished() as data if not view.has.study and not (data.fit and data.fit.begins_again):
-            line = f"round {data.round}: new model of {number_of(data.updates, 'updates')}"
+            line = f"round {data.round}: new model of {_contents(view.rounds[data.round], data.updates)}"
             accuracy = _own_accuracy_line(view, data.round - 1)
             return f"{line}; {accuracy}" if accuracy else line
         case _:
@@ -317,6 +319,11 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
         if value is not None and measure.name not in shown:
             line += f", {measure.named(value)}"
     return f"{line}, {_round_figures(view.rounds[data.round], view)}"
+
+
+def _contents(round_: RoundView, updates: int) -> str:
+    """Say what a round's model is made of: its ``updates``, or the photos of all sites whose sums stand."""
+    return contents_text(round_.head) or number_of(updates, "updates")
 
 
 def _round_figures(round_: RoundView, view: RunView) -> str:

@@ -122,12 +122,14 @@ def test_the_readme_names_the_class_for_everything_else(
 def test_the_readme_of_a_taught_site_has_its_own_and_the_pooled_scores(bundled: ArtifactManifest) -> None:
     counts = SideBySide(measure="agreement", photos=50, teacher=40, own=50, shared=45)
     model = RunModel("shop", 1, "0" * 64, bundled, {}, {}, b"", labeller="m", unconfirmed=("dent",))
+    model = replace(model, contents="150 photos of 3 sites")
     model = replace(model, side_by_side=pooled_side_by_side({"bern": counts, "lyon": counts}))
     at_site = replace(model, own_scores=(figures_text(counts), *remarks_on(counts), unconfirmed_text(["dent"])))
     assert "At this site, agreement on 50 training photos: teacher 80.0%" in introduction(at_site)
     for text in map(introduction, (model, at_site)):
         assert "the agreement on 100 training photos at 2 sites: teacher 80.0%, own model 100.0%" in text
         assert text.count("Agreement is not accuracy") == text.count("the teacher: dent.") == 1
+        assert "It has learned from 150 photos of 3 sites." in text
         assert "can repeat mistakes of m." in text
 
 

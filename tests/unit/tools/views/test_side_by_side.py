@@ -83,7 +83,21 @@ def test_the_table_of_rounds_has_the_three_models_for_each_round_and_measure(vie
         ("2", "accuracy", "80", "55.0%", "85.0%", "87.5%", "3/4"),
         ("2", "agreement", "100", "80.0%", "99.0%", "90.0%", ""),
     ]
-    assert "Labels and photos differ between rounds" in summary_table(report).caption
+    assert "Labels and photos change over time" in summary_table(report).caption
+
+
+def test_sums_of_earlier_rounds_count_as_part_of_the_model():
+    view = side_by_side().view
+    rules = view.rounds[2].rules
+    # The fourth site has sent no update in this round.
+    head = rules.published.head.model_copy(update={"answers": 340, "sites": tuple(view.real_users)})
+    rules.published = rules.published.model_copy(update={"head": head})
+    assert pooled_table(report_of(view, None)).rows[2][6:8] == ("3/4", "4/4")
+    table = table_of(view, "rounds")
+    assert dict(zip(table.columns, table.rows[-1], strict=True))["photos_in_model"] == 340
+    unscored = EvaluationFailed(run=RUN, round=2, model=view.rounds[2].evaluation.model, reason="no scores")
+    for data in (view.rounds[2].evaluation, unscored):
+        assert "new model of 340 photos of 4 sites" in log_line(Stream().add(data), view)
 
 
 def test_a_list_of_runs_has_no_score(view):
