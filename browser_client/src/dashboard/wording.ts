@@ -12,6 +12,8 @@ type Started = DataOf<'fedbus.run.started'>;
 const OF_USERS = {
   /** What the page of a run calls a round. */
   round: 'round',
+  /** Name the status of a run in its chip. */
+  status: (status: string) => status,
   /** Who does a task, for the middle of a sentence. */
   worker: 'a client',
   /** What the size of a user's data is counted in. */
@@ -69,6 +71,8 @@ const OF_SITES: Wording = {
 const OF_OWNERS: Wording = {
   ...OF_SITES,
   round: 'model',
+  // "End the run" cancels it, and such a run has no other regular end.
+  status: (status) => (status === 'cancelled' ? 'ended' : status),
   whose: (users) => `that stay with ${quantity(users, 'owners')}`,
   modelFile: (round) => `Model ${round} (ONNX)`,
   exported: (round) => `files of model ${round}`,

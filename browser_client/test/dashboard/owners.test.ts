@@ -70,6 +70,17 @@ test('counts the sums of earlier rounds as part of the newest model, unless it h
   expect(lines('#sites, #run-status, #quality, #subject, #rounds').join()).not.toMatch(/\b(round|site)s?\b/i);
 });
 
+test('an ended run says that its scores are of an older model, and of an owner who has left', async () => {
+  const story = sends(started(['a', 'b']), 1, 'a');
+  const pool = { measure: 'agreement', photos: 40, teacher: 30, own: 40, shared: 38, users: ['a'] };
+  const scores = { model: 'a'.repeat(64), images: 40, base: {}, updated: {}, users: ['a'], side_by_side: [pool] };
+  story.add('model.evaluated', { round: 1, ...scores });
+  sends(story, 2, 'b').add('run.finished', { status: 'cancelled', rounds: 2 });
+  await visit(RUN, story);
+  expect(textOf(one('#quality'))).toMatch(/^Scores of model 1.*Model 2 is newer, and has no scores\. It leaves out a,/);
+  expect(texts('main .chip')[0]).toBe('ended');
+});
+
 test.each([
   [{ a: 'away', b: 'away' }, false],
   [{ a: 'connected', b: 'away' }, true],

@@ -131,7 +131,7 @@ function Status({ line }: { line: RunLine }): JSX.Element {
   if (obstacles.some(isFault)) return <Chip kind="held up">held up</Chip>;
   if (waitsFor('client')) return <Chip kind="awaited">waiting for a device</Chip>;
   if (waitsFor('helper')) return <Chip kind="awaited">waiting for a helper</Chip>;
-  return <Chip kind={line.status}>{line.status}</Chip>;
+  return <Chip kind={line.status}>{wordingOf(listedContents(line)).status(line.status)}</Chip>;
 }
 
 const SECONDS_OF_UNIT = { days: 86_400, hours: 3_600, minutes: 60 };

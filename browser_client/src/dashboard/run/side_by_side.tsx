@@ -5,6 +5,8 @@
 import type { JSX } from 'preact';
 import { shownChange, verdictOn } from '../../runs/chance';
 import { problemOf } from '../../runs/real_users';
+import { newestRound } from '../../runs/result';
+import type { RunView } from '../../runs/run_view';
 import { sideBySideOf, type SideBySideResult } from '../../runs/side_by_side';
 import type { PooledSideBySide, SideBySide } from '../../schemas/generated/events';
 import { SIDE_BY_SIDE } from '../../schemas/generated/results';
@@ -40,7 +42,7 @@ export function SideBySideCard({ run, round }: { run: OpenRun; round?: number })
   return (
     <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={false}>
       {result ? (
-        <Scores run={run} result={result} />
+        <Scores run={run} result={result} note={round === undefined ? onNewerModel(run.playback.view, result) : ''} />
       ) : (
         <div id="no-scores">
           <h2>No scores{run.playback.view.finished_at === null && ' yet'}</h2>
@@ -51,13 +53,25 @@ export function SideBySideCard({ run, round }: { run: OpenRun; round?: number })
   );
 }
 
-function Scores({ run, result }: { run: OpenRun; result: SideBySideResult }): JSX.Element {
+/** Say that the scores are not those of the newest model, if so, and whether it still has the photos behind them. */
+function onNewerModel(view: RunView, { round, pooled }: SideBySideResult): string {
+  const newest = newestRound(view);
+  if (newest <= round) return '';
+  const note = `Model ${newest} is newer, and has no scores${view.finished_at === null ? ' yet' : ''}.`;
+  const inModel = view.rounds.get(newest)!.head?.sites ?? [];
+  const leftOut = pooled.flatMap(({ users }) => users).filter((user) => !inModel.includes(user));
+  if (leftOut.length === 0) return note;
+  return `${note} It leaves out ${shortList(leftOut, NAMES_IN_A_LINE)}, whose photos are in the scores below.`;
+}
+
+function Scores({ run, result, note }: { run: OpenRun; result: SideBySideResult; note: string }): JSX.Element {
   const { round, pooled, sites } = result;
   const hasAgreement = [...pooled, ...sites.values()].some(({ measure }) => measure === 'agreement');
   const isOwnAhead = pooled.some(({ measure, own, shared }) => measure === 'accuracy' && own > shared);
   return (
     <>
       <h2>Scores of model {round}</h2>
+      <div class="remarks">{note && <p class="lead">{note}</p>}</div>
       {pooled.map((pool) => (
         <Pool key={pool.measure} pool={pool} sites={run.playback.view.real_users.size} />
       ))}

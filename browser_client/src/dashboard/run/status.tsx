@@ -15,6 +15,7 @@ import { MaskedChip } from '../parts/privacy';
 import { Remedy } from '../parts/remedy';
 import { ReplayButton } from '../parts/scrubber';
 import { useConnections } from '../parts/site_connections';
+import { wordingOf } from '../wording';
 import { useCommands } from './command';
 import { type Situation, situationOf } from './situation';
 import { TryLink } from './try_link';
@@ -85,7 +86,7 @@ function RunHeading({ run, status, isPoor }: { run: OpenRun; status: string; isP
   const { view, isLive } = run.playback;
   return (
     <Heading title={view.run}>
-      <Chip kind={isPoor ? 'poor' : status}>{status}</Chip>
+      <Chip kind={isPoor ? 'poor' : status}>{wordingOf(view.has).status(status)}</Chip>
       {view.simulated !== null && <Chip kind="simulated">simulated</Chip>}
       {view.has.masks && <MaskedChip />}
       {view.attack !== null && (
