@@ -34,6 +34,7 @@ async def agree(tab: SiteTab, button: str, *, warning: str) -> None:
     await tab.click("dialog[open] .danger")
 
 
+@pytest.mark.full
 @pytest.mark.timeout(600)
 async def test_an_owner_gets_through_each_mishap(chromium: Browser, shell: Shell) -> None:
     federation = await PhotoFederation.with_photos(shell, anna=range(24))
@@ -66,7 +67,7 @@ async def test_an_owner_gets_through_each_mishap(chromium: Browser, shell: Shell
         await expect(tab["#send-news"]).to_have_text("Send 1 new photo")
 
         await tab.go("model")
-        await agree(tab, "#delete-all", warning="never again send a summary of the same photos")
+        await agree(tab, "#delete-all", warning="do not send the same photos again, not even in a later run")
         await tab["#deleted"].wait_for()
         assert await tab.page.evaluate(STORED) == []
 

@@ -21,7 +21,7 @@ from tests.commands.conftest import Shell
 from tests.commands.photo_federation import PhotoFederation
 from tests.support.photo_sites import CLASSES, PERIOD, class_of, is_rare, write_photos, write_teacher
 from tests.support.recorded_traffic import Traffic
-from tests.support.site_tab import PHONE, SiteTab, link_of
+from tests.support.site_tab import PHONE, WAIT_MS, SiteTab, link_of
 from tests.support.tab_traffic import Secrets, check_secrets_stay, messages_in, sums_in
 
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
@@ -129,7 +129,8 @@ async def with_a_reload_at_each_step(owner: Owner, album: Path, federation: Phot
     assert await tab.page.evaluate("encoded") == 0
     await tab.go("send")
     await tab.reload("send")
-    await tab["#outlook"].wait_for()
+    await expect(tab["#outlook"]).to_contain_text("without asking you again", timeout=WAIT_MS)
+    await expect(tab["#approve"]).to_be_in_viewport(ratio=1)
     owner.check_nothing_has_left()
     await tab["#approve"].dblclick()
     first = await tab.model()
@@ -167,13 +168,14 @@ async def straight_through_on_a_phone(owner: Owner, album: Path) -> None:
     assert tab.clicks == 23
 
     await check_looks(tab)
+    await expect(tab["#conflicts"]).to_contain_text("of your")
     rows = await tab.predictions()
     # A spreadsheet takes a cell with a leading apostrophe for text.
     assert {row["class"] for row in rows} == {NAMES["red"], "'=lime", "blue"}
     assert f"'{HOSTILE_FILE}" in {row["file"] for row in rows}
     await tab.go("send")
     await tab.click("#sent-log > summary")
-    await expect(tab["#sent-log"]).to_contain_text("The sums of your groups")
+    await expect(tab["#sent-log"]).to_contain_text("Your summary")
     await check_looks(tab)
     await tab.go("photos")
     await expect(tab["#unreadable li"]).to_have_text("<img src=y>.jpg")
@@ -205,8 +207,11 @@ async def with_folders_and_few_photos_at_first(owner: Owner, album: Path, furthe
     assert len(rows) == 44, "four photos were chosen under two paths"
     assert len(mistakes) < sum(map(is_rare, PHOTOS["carla"]))
     assert {row["your_label"] for row in rows if "/blue/" in row["file"]} == {"blue"}
+    new_photos = sorted(further.iterdir())
+    (further / "invoice.pdf").write_bytes(b"%PDF-1.7")
     await tab["#trying input"].set_input_files(sorted(further.iterdir()))
-    await expect(tab["#trying li b"]).to_have_text([true_class(file.name) for file in sorted(further.iterdir())])
+    await expect(tab["#trying li b"]).to_have_text([true_class(file.name) for file in new_photos])
+    await expect(tab["#trying .not-read"]).to_contain_text("invoice.pdf")
     assert any(name.endswith(".onnx") for name in zipfile.ZipFile(await tab.save("model")).namelist())
     await owner.check_traffic(uploads=1)
     return number

@@ -285,9 +285,10 @@ async def test_unreadable_photos_are_named_with_their_causes_and_other_files_are
     named = {group["cause"]: group["paths"] for group in result["unreadable"]}
     assert named == {cause: [f"photos/{name}" for name in files] for cause, files in by_cause.items()}
     assert [*result["ids"]] == ["photos/no ending"]
-    table, archive = result["notes"]
+    table, archive, other = result["notes"]
     assert table.startswith("1 table is not used: photos/labels.csv.")
     assert archive.startswith("1 archive is not used: photos/more.zip.")
+    assert other.startswith("1 file is not used: photos/notes.txt.")
 
 
 async def test_a_pass_stops_with_a_missing_model_or_a_full_storage_and_goes_on_afterwards(

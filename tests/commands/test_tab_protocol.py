@@ -137,7 +137,7 @@ async def test_masked_sums_wait_for_the_others_and_give_the_plain_model(shell: S
     assert (await bern.until(sending={"stage": "waiting"}))["sending"]["sites"] == ["lyon", "oslo"]
     await bern.label(8)
     await bern.do("send")
-    assert "earlier sums still wait" in (await bern.until(sending={"stage": "sending"}))["sending"]["message"]
+    assert "earlier summary still waits" in (await bern.until(sending={"stage": "sending"}))["sending"]["message"]
     await lyon.do("load")
     await bern.is_in_model(3)
 

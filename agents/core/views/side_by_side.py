@@ -60,7 +60,13 @@ def remarks_on(counts: SideBySide) -> tuple[str, ...]:
     """Return remarks on what the shared model has gained, or why agreement cannot show that."""
     if counts.measure == "agreement":
         return AGREEMENT_CAVEAT, HOW_TO_GET_ACCURACY
-    leads = {"the teacher": _lead(counts, counts.teacher), "the own model": _lead(counts, counts.own)}
+    comparison = comparison_text(counts, teacher="the teacher", own="the own model")
+    return (comparison, OWN_IS_AHEAD) if counts.own > counts.shared else (comparison,)
+
+
+def comparison_text(counts: SideBySide, *, teacher: str, own: str) -> str:
+    """Compare the shared model's accuracy with that of the two models with these names."""
+    leads = {teacher: _lead(counts, counts.teacher), own: _lead(counts, counts.own)}
     sentences = []
     clear = [f"{lead} {rival}" for rival, lead in leads.items() if lead]
     unclear = [rival for rival, lead in leads.items() if not lead]
@@ -69,8 +75,7 @@ def remarks_on(counts: SideBySide) -> tuple[str, ...]:
     if unclear:
         rivals = " or ".join(unclear)
         sentences.append(f"There are too few test photos to tell whether the shared model beats {rivals}.")
-    comparison = " ".join(sentences)
-    return (comparison, OWN_IS_AHEAD) if counts.own > counts.shared else (comparison,)
+    return " ".join(sentences)
 
 
 def _lead(counts: SideBySide, hits: int) -> str:

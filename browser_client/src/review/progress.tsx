@@ -55,7 +55,7 @@ function nextStep({ advice, review, corrections, counts, view }: Session, isInTa
   if (!hasOrder(review.photos, corrections)) return `Confirm or correct labels${then}.`;
   if (advice.changed === null) return `The most useful photos come first. Label some${then}.`;
   const goal = Math.min(GOOD_START, review.photos.length);
-  const usual = review.is_at_site ? 'ten to twenty' : `about ${GOOD_START}`;
+  const usual = review.is_at_site && !isInTab ? 'ten to twenty' : `about ${GOOD_START}`;
   const some = goal < GOOD_START ? `up to ${goal}` : usual;
   if (givenIn(counts) < goal) return `The most useful photos come first. Label ${some}${then}.`;
   return `Stop when your labels change few guesses. ${toTrain}.`;

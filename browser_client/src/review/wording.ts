@@ -21,18 +21,18 @@ export function originOf(photo: ListedPhoto, labels: Labels): string {
   const probability = photo.probability === null ? '' : ` (${percent(photo.probability)})`;
   switch (stateOf(photo, labels)) {
     case 'corrected':
-      return photo.label === null ? 'Labelled by you' : `By you. The labeller said ${photo.label}`;
+      return photo.label === null ? 'Labelled by you' : `By you. The first guess was ${photo.label}`;
     case 'confirmed':
       return 'Confirmed by you';
     case 'folder':
       if (photo.guess === null || photo.guess === photo.label) return 'From its folder';
-      return `From its folder. The labeller says ${photo.guess}${probability}`;
+      return `From its folder. The first guess is ${photo.guess}${probability}`;
     case 'carried':
       return `From your labels of similar photos`;
     case 'unlabelled':
-      return photo.guess === null ? 'The labeller named no class' : `The labeller guesses ${photo.guess}${probability}`;
+      return photo.guess === null ? 'No first guess' : `An unsure first guess: ${photo.guess}${probability}`;
     case 'labeller':
-      return `From the labeller${probability}`;
+      return `First guess${probability}`;
   }
 }
 

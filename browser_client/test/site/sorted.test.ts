@@ -1,6 +1,6 @@
 /** The shared model's predictions, by class and as a file. */
 import { expect, test } from 'vitest';
-import { predictionsCsv, shelvesOf, type SortedPhoto } from '../../src/site/model/sorted';
+import { conflictsText, predictionsCsv, shelvesOf, type SortedPhoto } from '../../src/site/model/sorted';
 
 const photo = (files: string[], predicted: string, probability: number, label: string | null = null): SortedPhoto => ({
   id: files[0]!,
@@ -34,4 +34,23 @@ test('the CSV file has a row for each copy, in the order of the names', () => {
 test('names of files and classes stay text in a spreadsheet', () => {
   const csv = predictionsCsv([photo(['=SUM(1,2).jpg'], '@"fig"', 0.25, '+pear\n')]);
   expect(csv.split('\n')[1]).toBe(`"'=SUM(1,2).jpg","'@""fig""",0.2500,'+pear\\n`);
+});
+
+test('photos that the model sorts against their labels are counted, and come first', () => {
+  const apple = (id: string, probability: number, label: string | null): SortedPhoto => ({
+    id,
+    files: [id],
+    predicted: 'apple',
+    probability,
+    label,
+  });
+  const [loose, agreed, conflict] = [
+    apple('loose', 0.9, null),
+    apple('agreed', 0.8, 'apple'),
+    apple('conflict', 0.5, 'pear'),
+  ];
+  expect(shelvesOf([agreed, loose, conflict], ['apple', 'pear'])[0]!.photos).toEqual([conflict, loose, agreed]);
+  expect(conflictsText([agreed, loose, conflict])).toContain('disagrees with 1 of your 2 labels');
+  expect(conflictsText([agreed, loose])).toBe('The model agrees with each of your labels.');
+  expect(conflictsText([loose])).toBe('');
 });

@@ -32,7 +32,7 @@ const ANSWERS: Readonly<Record<string, string>> = {
   undecided: 'That you have not decided yet',
   declined: 'That you have withdrawn your approval',
   few_photos: 'That you have too few photos for a group',
-  held_back: 'That this browser holds back its sums',
+  held_back: 'That this browser holds back its summary',
 };
 
 export function inWords({ to, message }: SentEntry): SentInWords {
@@ -48,8 +48,10 @@ function sentenceOf(to: string, { type, seals, problem, event }: Fields): string
     if (!problem) return 'That you take part';
     return ANSWERS[problem] ?? 'That this tab cannot do its task';
   }
-  if (event?.side_by_side) return `Four counts that compare model ${event.round} with the teacher and your own model`;
+  if (event?.side_by_side) {
+    return `Four counts that compare model ${event.round} with the first guesses and a model of your photos alone`;
+  }
   if (event) return `That there are no scores for model ${event.round}`;
-  if (type === 'update' || type === 'upload.begin') return `The ${seals?.length ? 'masked ' : ''}sums of your groups`;
+  if (type === 'update' || type === 'upload.begin') return `Your ${seals?.length ? 'masked ' : ''}summary`;
   return null;
 }

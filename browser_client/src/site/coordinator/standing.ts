@@ -87,25 +87,25 @@ export function sendingOf(situation: Situation, isOnline: boolean): Sending {
   const sites = inLastModel.filter((name) => name !== site);
   // A site does not learn which of the others have answered.
   const others = sites.length > 0 ? new Intl.ListFormat('en').format(sites) : 'enough other owners';
-  const message = `Your sums have arrived. The next model also needs those of ${others}. You can close this page.`;
+  const message = `The next model also needs the summaries of ${others}. You can close this page.`;
   return { stage: 'waiting', sites, message };
 }
 
 function whatSendingAwaits({ events, photos }: Situation, isOnline: boolean): string {
-  if (!isOnline) return 'Your labels go out as soon as the coordinator can be reached.';
-  if (photos?.arePassing) return 'Your labels go out once all photos are read.';
+  if (!isOnline) return 'It goes out as soon as the coordinator can be reached.';
+  if (photos?.arePassing) return 'It goes out once all photos are read.';
   const hasAnswered = events?.held?.modelRound === null;
   if (hasAnswered && events.needsOthers) {
-    return 'Your earlier sums still wait for other owners. The new ones follow after that, when this page is open.';
+    return 'Your earlier summary still waits for other owners. The new one follows after that, when this page is open.';
   }
-  return 'Sending your sums…';
+  return '';
 }
 
 /** Return why the site's last sums have not counted, or an empty text. */
 export function setbackOf(situation: Situation): string {
   const setback = situation.events?.setback;
   if (!setback || wishesToSend(situation)) return '';
-  return `Your sums of round ${setback.round} are not in the model: ${setback.reason}. You can send them again.`;
+  return `Your summary is not in model ${setback.round}: ${setback.reason}. You can send it again.`;
 }
 
 export const DELETED: RunEnd = {
@@ -121,5 +121,5 @@ export function endOf(events: RunEvents | null): RunEnd | null {
     cancelled: 'The coordinator has ended this run.',
     failed: `This run has failed${reason && `: ${reason}`}.`,
   };
-  return { kind: status, message: `${what[status]} It takes no more labels.` };
+  return { kind: status, message: `${what[status]} It takes no more summaries.` };
 }

@@ -84,7 +84,7 @@ export class SumsSender {
     if (this.#awaited === next) return;
     if (events.setback?.round === this.#requested || this.#requests >= MAX_REQUESTS) {
       const reason = events.setback?.reason ?? 'the rounds have ended without them';
-      throw new Error(`Your sums are not in the model: ${reason}. Send them again, or tell the coordinator.`);
+      throw new Error(`Your summary is not in the model: ${reason}. Send it again, or tell the coordinator.`);
     }
     try {
       // While a round is open, a request makes the gateway end it sooner.

@@ -70,7 +70,9 @@ export function SharedModel(props: SharedModelProps): JSX.Element {
             {problem}
           </p>
         )}
-        <p class="soft">It has learnt from the photos of {quantity(props.owners, 'owners')}.</p>
+        <p class="soft">
+          It has learnt from the {props.owners === 1 ? 'summary' : 'summaries'} of {quantity(props.owners, 'owners')}.
+        </p>
         {scores.length > 0 && (
           <details id="model-scores">
             <summary>How good is it on your photos?</summary>

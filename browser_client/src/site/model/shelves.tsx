@@ -4,7 +4,7 @@ import { useMemo, useState } from 'preact/hooks';
 import { counted, percent, quantity, shortList } from '../../dashboard/format';
 import { Thumbnail } from '../../review/thumbnail';
 import { baseName } from '../../review/wording';
-import { differsFromLabel, type Shelf, shelvesOf, type SortedPhoto } from './sorted';
+import { conflictsText, differsFromLabel, type Shelf, shelvesOf, type SortedPhoto } from './sorted';
 
 /** Whole rows with three, four or six columns. */
 const AT_FIRST = 12;
@@ -14,10 +14,16 @@ const ON_A_PAGE = 120;
 export function Shelves(props: { photos: readonly SortedPhoto[]; classes: readonly string[] }): JSX.Element {
   const { photos, classes } = props;
   const shelves = useMemo(() => shelvesOf(photos, classes), [photos, classes]);
+  const conflicts = useMemo(() => conflictsText(photos), [photos]);
   const [opened, setOpened] = useState<string | null>(null);
   const unused = shelves.filter((shelf) => shelf.photos.length === 0).map(({ name }) => name);
   return (
     <div id="by-class">
+      {conflicts !== '' && (
+        <p class="lead" id="conflicts">
+          {conflicts}
+        </p>
+      )}
       {shelves
         .filter((shelf) => shelf.photos.length > 0)
         .map((shelf) => (

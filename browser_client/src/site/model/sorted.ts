@@ -1,4 +1,5 @@
 /** The owner's photos as the shared model sorts them: by class for the page, and by file for a spreadsheet. */
+import { counted, quantity } from '../../dashboard/format';
 import { textCell } from '../../tables/text_cell';
 
 export interface Prediction {
@@ -26,12 +27,24 @@ const BY_NAME = new Intl.Collator('en', { numeric: true });
 
 export const differsFromLabel = ({ label, predicted }: SortedPhoto): boolean => label !== null && label !== predicted;
 
-/** Return a shelf for each class, the fullest first. The surest photos come first in each. */
+/** Return a shelf for each class, the fullest first. Each begins with the photos that differ from their labels. */
 export function shelvesOf(photos: readonly SortedPhoto[], classes: readonly string[]): Shelf[] {
-  const surest = [...photos].sort((a, b) => b.probability - a.probability);
+  const ordered = [...photos].sort(
+    (a, b) => Number(differsFromLabel(b)) - Number(differsFromLabel(a)) || b.probability - a.probability,
+  );
   const shelves = new Map(classes.map((name) => [name, [] as SortedPhoto[]]));
-  for (const photo of surest) shelves.get(photo.predicted)!.push(photo);
+  for (const photo of ordered) shelves.get(photo.predicted)!.push(photo);
   return [...shelves].map(([name, photos]) => ({ name, photos })).sort((a, b) => b.photos.length - a.photos.length);
+}
+
+/** Say for how many of the labelled photos the model gives another class. It is empty if no photo has a label. */
+export function conflictsText(photos: readonly SortedPhoto[]): string {
+  const labelled = photos.filter(({ label }) => label !== null).length;
+  if (labelled === 0) return '';
+  const conflicts = photos.filter(differsFromLabel).length;
+  if (conflicts === 0) return 'The model agrees with each of your labels.';
+  const share = `${counted(conflicts)} of your ${quantity(labelled, 'labels')}`;
+  return `The model disagrees with ${share}. Such photos come first in each class.`;
 }
 
 /** Return a row for each file. The first three columns are those of `fedbus model predict`. */

@@ -1,15 +1,17 @@
 /** Applies the shared model to new photos. They are not stored, and count in no model. */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { asSentence, percent, quantity } from '../../dashboard/format';
+import { asSentence, counted, percent } from '../../dashboard/format';
 import { FileButton } from '../../dashboard/parts/elements';
 import { Thumbnail, Thumbnails, ThumbnailSource } from '../../review/thumbnail';
 import { messageOf } from '../../training/engine';
+import type { Progress } from '../pass/progress';
 import type { Prediction } from './sorted';
 
 /** A new photo with its class, or the reason why the browser cannot read it. */
 export type Tried = { readonly file: string } & ((Prediction & { readonly thumbnail: Blob }) | { problem: string });
-export type TryPhotos = (files: readonly File[]) => Promise<readonly Tried[]>;
+export type OnProgress = (progress: Progress) => void;
+export type TryPhotos = (files: readonly File[], onProgress: OnProgress) => Promise<readonly Tried[]>;
 
 const MOST_AT_ONCE = 100;
 const TOO_MANY = `Try up to ${MOST_AT_ONCE} photos at once. To sort more, add them to your photos.`;
@@ -26,6 +28,7 @@ export function Trying({ model, tryPhotos }: { model: number; tryPhotos: TryPhot
   const [files, setFiles] = useState<readonly File[]>([]);
   const [results, setResults] = useState<Results | null>(null);
   const [isBusy, setIsBusy] = useState(false);
+  const [progress, setProgress] = useState<Progress | null>(null);
   const [problem, setProblem] = useState('');
   const newest = useRef(0);
 
@@ -40,7 +43,8 @@ export function Trying({ model, tryPhotos }: { model: number; tryPhotos: TryPhot
     };
     if (files.length > MOST_AT_ONCE) return finish([], TOO_MANY);
     setIsBusy(true);
-    tryPhotos(files).then(
+    setProgress(null);
+    tryPhotos(files, (latest) => number === newest.current && setProgress(latest)).then(
       (tried) => finish(tried, ''),
       (error: unknown) => finish([], asSentence(messageOf(error))),
     );
@@ -53,7 +57,7 @@ export function Trying({ model, tryPhotos }: { model: number; tryPhotos: TryPhot
         <FileButton label="Choose new photos" accept="image/*" onChoose={setFiles} />
       </header>
       <p class="lead" role="status">
-        {isBusy ? `Looking at ${quantity(files.length, 'photos')} …` : 'They stay on this device, and are not kept.'}
+        {isBusy ? busyText(progress) : 'They stay on this device, and are not kept.'}
       </p>
       {problem !== '' && (
         <p class="problem" role="alert">
@@ -72,6 +76,11 @@ export function Trying({ model, tryPhotos }: { model: number; tryPhotos: TryPhot
     </section>
   );
 }
+
+const busyText = (progress: Progress | null): string =>
+  progress === null
+    ? 'Looking at the photos…'
+    : `Looking at the photos: ${counted(progress.done)} of ${counted(progress.total)}`;
 
 function thumbnailsOf(tried: readonly Tried[]): Thumbnails {
   const pictures = tried.map((photo) => ('thumbnail' in photo ? photo.thumbnail : null));

@@ -27,6 +27,7 @@ const UNUSED = [
     advice: 'Unpack an archive with photos, and choose the folder.',
   },
 ];
+const OTHER_FILES = { nouns: 'files', advice: 'This page reads only photos.' };
 const NAMES_IN_A_NOTE = 3;
 
 /**
@@ -46,10 +47,18 @@ export const endingOf = (path: string): string => /\.([^./]*)$/.exec(path)?.[1]?
 export const isNamedAsPhoto = ({ path, file }: ChosenFile): boolean =>
   PHOTO_ENDINGS.has(endingOf(path)) || /^image\/(jpeg|png|webp|hei[cf])$/.test(file.type);
 
-/** Return a note for each kind of file that is not used, although the owner may expect it. */
-export function notesOnUnused(files: readonly ChosenFile[]): string[] {
-  return UNUSED.flatMap(({ endings, nouns, advice }) => {
-    const paths = files.map(({ path }) => path).filter((path) => endings.has(endingOf(path)));
+/** Return the paths of the files that are not among the photos. */
+export function pathsBeside(photos: readonly ChosenFile[], files: readonly ChosenFile[]): string[] {
+  const used = new Set(photos);
+  return files.filter((file) => !used.has(file)).map(({ path }) => path);
+}
+
+/** Return a note for each kind among these files, which are no photos. */
+export function notesOnUnused(unused: readonly string[]): string[] {
+  const kindOf = (path: string) => UNUSED.find(({ endings }) => endings.has(endingOf(path))) ?? OTHER_FILES;
+  return [...UNUSED, OTHER_FILES].flatMap((kind) => {
+    const { nouns, advice } = kind;
+    const paths = unused.filter((path) => kindOf(path) === kind);
     if (paths.length === 0) return [];
     const count = `${quantity(paths.length, nouns)} ${paths.length === 1 ? 'is' : 'are'} not used`;
     return [`${count}: ${shortList(paths, NAMES_IN_A_NOTE)}. ${advice}`];

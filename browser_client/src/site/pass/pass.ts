@@ -7,7 +7,7 @@ import { counted, quantity } from '../../dashboard/format';
 import { MAX_TAB_PHOTOS } from '../../schemas/generated/tab';
 import type { Passed, SeenFile, SiteRecord } from '../storage/record';
 import type { Encoder } from './encoder';
-import { type ChosenFile, notesOnUnused } from './files';
+import { type ChosenFile, notesOnUnused, pathsBeside } from './files';
 import { inLanes } from './lanes';
 import { Counter, type Progress } from './progress';
 import { Readers } from './readers';
@@ -99,8 +99,9 @@ class Pass {
 
   async run(files: readonly ChosenFile[]): Promise<PassResult> {
     const { onProgress, signal } = this.options;
+    let photos: ChosenFile[];
     try {
-      const photos = await this.#readers.photosAmong(files);
+      photos = await this.#readers.photosAmong(files);
       const unknown = await this.#withoutUnchanged(photos);
       this.#known = photos.length - unknown.length;
       const counter = new Counter(this.#known, photos.length);
@@ -120,7 +121,7 @@ class Pass {
       added: this.#added,
       known: this.#known,
       unreadable: byCause(this.#unreadable),
-      notes: [...this.#noteOnLimit(), ...notesOnUnused(files)],
+      notes: [...this.#noteOnLimit(), ...notesOnUnused(pathsBeside(photos, files))],
       wasStopped: signal?.aborted ?? false,
     };
   }

@@ -1,6 +1,6 @@
 /** Passes photos that the owner only wants to try. Nothing of them is stored. */
 import type { Encoder } from './encoder';
-import { type ChosenFile, notesOnUnused } from './files';
+import { type ChosenFile, pathsBeside } from './files';
 import { inLanes } from './lanes';
 import type { PassOptions } from './pass';
 import { Counter } from './progress';
@@ -19,7 +19,8 @@ export interface Tried {
   /** In the order of the files. */
   readonly photos: readonly TriedPhoto[];
   readonly unreadable: readonly Unreadable[];
-  readonly notes: readonly string[];
+  /** The paths of the files that are no photos. */
+  readonly others: readonly string[];
 }
 
 /** Return the features of the readable photos, or after an abort of those that are finished. Throws PassError. */
@@ -31,8 +32,10 @@ export async function featuresOf(
   const readers = new Readers();
   const passed = new Map<ChosenFile, TriedPhoto>();
   const unreadable: { path: string; cause: Cause }[] = [];
+  let others: string[];
   try {
     const photos = await readers.photosAmong(files);
+    others = pathsBeside(photos, files);
     const counter = new Counter(0, photos.length);
     await inLanes(photos, signal, async (file, stop) => {
       const { path } = file;
@@ -51,5 +54,5 @@ export async function featuresOf(
     readers.close();
   }
   const photos = files.flatMap((file) => passed.get(file) ?? []);
-  return { photos, unreadable: byCause(unreadable), notes: notesOnUnused(files) };
+  return { photos, unreadable: byCause(unreadable), others };
 }

@@ -4,7 +4,7 @@ import { bytesOf } from '../../schemas/bytes';
 import type { SharedModel } from '../coordinator/state';
 import type { Predictions } from '../core';
 import type { Prediction, SortedPhoto } from '../model/sorted';
-import type { Tried } from '../model/trying';
+import type { OnProgress, Tried } from '../model/trying';
 import type { Encoder } from '../pass/encoder';
 import { featuresOf } from '../pass/trying';
 import type { Album } from './album';
@@ -41,11 +41,17 @@ export function resultsOf(album: Album, model: SharedModel): Promise<Results> {
 }
 
 /** Apply a model to photos that are not stored. */
-export async function triedWith(model: SharedModel, files: readonly File[], encoder: Encoder, album: Album) {
+export async function triedWith(
+  model: SharedModel,
+  files: readonly File[],
+  encoder: Encoder,
+  album: Album,
+  onProgress: OnProgress,
+) {
   const chosen = files.map((file) => ({ path: file.name, file }));
-  const { photos, unreadable } = await featuresOf(chosen, encoder);
+  const { photos, unreadable, others } = await featuresOf(chosen, encoder, { onProgress });
   const tried: Tried[] = unreadable.flatMap(({ paths, problem }) => paths.map((file) => ({ file, problem })));
-  if (photos.length === 0 && tried.length === 0) throw new Error('None of these files is a photo.');
+  tried.push(...others.map((file) => ({ file, problem: 'this is not a photo' })));
   if (photos.length === 0) return tried;
   const features = new Float32Array(bytesOf(photos.map((photo) => photo.features)).buffer);
   const predictions = await album.core.predict(model.bytes, features);

@@ -9,7 +9,7 @@ import { Coordinator } from '../coordinator/coordinator';
 import type { Learner } from '../coordinator/learner';
 import type { CoordinatorState, Sending, SharedModel, Study } from '../coordinator/state';
 import { Core, SiteProblem } from '../core';
-import type { Tried } from '../model/trying';
+import type { OnProgress, Tried } from '../model/trying';
 import { Encoder } from '../pass/encoder';
 import type { ChosenFile } from '../pass/files';
 import { encoderBytes, whyNoEncoder } from '../pass/plan';
@@ -184,8 +184,8 @@ export class Site {
     return new GatewayApi(gateway, token).file(`runs/${run}/rounds/${round}/model.zip`);
   }
 
-  tryPhotos(files: readonly File[], model: SharedModel): Promise<Tried[]> {
-    return triedWith(model, files, this.#encoder!, this.album);
+  tryPhotos(files: readonly File[], model: SharedModel, onProgress: OnProgress): Promise<Tried[]> {
+    return triedWith(model, files, this.#encoder!, this.album, onProgress);
   }
 
   /** Stop all work, and free the site for another tab. */

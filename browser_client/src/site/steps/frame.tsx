@@ -26,7 +26,7 @@ export function Footer({ visit }: { visit: Visit }): JSX.Element {
   };
   return (
     <footer class="site-bottom">
-      <small>Your photos and labels are kept only in this browser.</small>
+      <small>Your photos and your list of labels stay on this device.</small>
       <button type="button" class="as-link" id="delete-all" onClick={() => void deleteAll()}>
         Delete everything
       </button>
@@ -40,8 +40,9 @@ const Consequences = (): JSX.Element => (
     <li>The photos on your device stay as they are.</li>
     <li>A summary that you have sent stays in the shared model. To take it out, first withdraw under “Send”.</li>
     <li>
-      <b>If you have sent one, you can never again send a summary of the same photos.</b> Two different summaries could
-      reveal single photos.
+      <b>If you have sent one, do not send the same photos again, not even in a later run.</b> This browser forgets how
+      it has grouped them. By comparing two summaries with different groups, the coordinator could work out single
+      photos. In a later run, this page cannot warn you.
     </li>
   </ul>
 );

@@ -42,7 +42,7 @@ function Results({ site, model }: { site: Site; model: Model }): JSX.Element {
       scores={results?.scores ?? []}
       thumbnails={site.thumbnails}
       download={() => site.modelFile(model)}
-      tryPhotos={(files) => site.tryPhotos(files, model)}
+      tryPhotos={(files, onProgress) => site.tryPhotos(files, model, onProgress)}
     />
   );
 }

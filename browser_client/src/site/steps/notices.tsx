@@ -84,8 +84,8 @@ export function NoStudy({ site }: { site: Site }): JSX.Element | null {
     return (
       <Notice id="no-run" title="Your link works">
         <p>
-          The coordinator has not yet named the classes for your photos. This page goes on by itself when that is done.
-          You can also close it, and open your link again later.
+          The coordinator’s run is not ready yet. This page goes on by itself when it is. You can also close it, and
+          open your link again later.
         </p>
       </Notice>
     );

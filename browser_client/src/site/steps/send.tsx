@@ -12,6 +12,7 @@ import { SendingStatus } from './status';
 export function SendStep({ site }: { site: Site }): JSX.Element {
   const { album, state } = site;
   const { value: outlook, problem } = useLoaded(() => album.outlook(), [album.revision, state.sentStamp]);
+  const { by, lines } = album.terms!;
   const isApproved = state.decision === 'approved';
   const hasGroups = outlook !== null && outlook.groups > 0;
   const isPossible = site.maySend && hasGroups && !state.lacksGroups;
@@ -19,7 +20,8 @@ export function SendStep({ site }: { site: Site }): JSX.Element {
     <div class="sheet">
       <Title>{isApproved ? 'What you send' : 'Send a summary of your photos?'}</Title>
       <p class="intro">
-        It goes to the coordinator at <b>{site.host}</b>, who makes the shared model from the summaries of all owners.
+        It goes to the coordinator at <b>{site.host}</b>
+        {by !== '' && <bdi> ({by})</bdi>}, who makes the shared model from the summaries of all owners.
       </p>
       {problem !== '' && (
         <Note id="outlook-problem" kind="problem">
@@ -37,7 +39,7 @@ export function SendStep({ site }: { site: Site }): JSX.Element {
         </Note>
       )}
       {outlook === null && problem === '' && <Meter label="Making the summary" />}
-      {outlook !== null && <Terms outlook={outlook} lines={album.terms!.lines} />}
+      {outlook !== null && <Terms outlook={outlook} lines={lines} />}
       {!isApproved && isPossible && <Approval site={site} />}
       {(outlook !== null || problem !== '') && <SentLog site={site} />}
       {isApproved && site.maySend && <Withdrawal site={site} />}

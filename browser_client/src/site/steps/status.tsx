@@ -16,7 +16,7 @@ export function statusOf(site: Site): Status {
     return { title: 'You have withdrawn.', detail: 'The next model is made without your summary.' };
   }
   if (end !== null && sending.stage !== 'included') {
-    return { title: 'Your latest labels are not in the model.', detail: 'The run has ended.' };
+    return { title: 'The model does not have your latest summary.', detail: 'The run has ended.' };
   }
   switch (sending.stage) {
     case 'sending':
@@ -26,11 +26,11 @@ export function statusOf(site: Site): Status {
     case 'waiting':
       return { title: 'Sent. The model waits for other owners.', detail: sending.message };
     case 'included':
-      return { title: 'All your labels are in the model.', detail: '' };
+      return { title: 'The model has your latest summary.', detail: '' };
     case 'unsent':
       if (site.news !== null) return { title: `Not yet in the model: ${site.news}.`, detail: '' };
       return {
-        title: model === null ? 'There is no model yet.' : 'Your labels are not yet in the model.',
+        title: model === null ? 'There is no model yet.' : 'The model does not have your latest summary yet.',
         detail: model === null ? 'Sending your summary makes one.' : '',
       };
   }

@@ -136,12 +136,13 @@ class PhotoScores:
                 lines.append(HOW_TO_TRAIN_ALONE)
         else:
             lines = ["there are no scores, because no photo has a label or a guess", HOW_TO_GET_ACCURACY]
-        lines += [*self._on_test_photos(), unconfirmed_text(unconfirmed)]
+        lines += [*self.on_test_photos(), unconfirmed_text(unconfirmed)]
         if sent and sent.event.problem:
             lines.append(f"The site sends no scores, because {PROBLEMS[sent.event.problem]}.")
         return [line for line in lines if line]
 
-    def _on_test_photos(self) -> list[str]:
+    def on_test_photos(self) -> list[str]:
+        """Return sentences on the test photos that are missing or do not count."""
         truth = self.truth
         lines = []
         if truth.classes and not self.accuracy:

@@ -31,6 +31,8 @@ from fedbus.tools.sites.task_checks import check_task, most_models
 
 CHOICES = SiteSetup(data=Path())
 """A tab has no options, so it has the defaults of a site. Its photos are in no folder."""
+_WORDS_LINE = "words: the site is your browser, the sums are your summary, and the teacher makes the first guesses"
+_CODE_LINE = "code: the coordinator serves this page, and so the code that sees your photos and keeps these terms"
 _NEW_RUN = "ask the coordinator to start the run again"
 _OTHER_WAY = "ask the coordinator for a run on unlabelled photos, or for an invitation to a site with Python"
 
@@ -83,9 +85,11 @@ class TabRun:
         """Return what the owner has to approve."""
         started, config, coordinator = self.started, self.started.config, self.opening.coordinator
         lines = [
+            _WORDS_LINE,
             request_lines.asker_line(started, coordinator),
             *screen.class_lines(request_lines.all_names(self.classes)),
-            screen.taught_model_line(request_lines.model_in_words(started, self.manifest)),
+            f"model: {request_lines.model_in_words(started, self.manifest)}",
+            _CODE_LINE,
             *screen.taught_lines(CHOICES, config, has_options=False),
             request_lines.noise_line(started),
             request_lines.mask_line(started, pins=(), has_options=False),

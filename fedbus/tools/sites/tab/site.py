@@ -20,12 +20,12 @@ from fedbus.tools.sites.learner import SiteProblemError
 from fedbus.tools.sites.photos.group_record import DAMAGED, encoder_name, load_groups, save_groups
 from fedbus.tools.sites.photos.grouping import Grouping, KeptGroup, PresentPhotos, grouping_of
 from fedbus.tools.sites.photos.own_labels import Labelled, OwnLabels, entries_of
-from fedbus.tools.sites.photos.scores import HOW_TO_TRAIN_ALONE, PhotoScorer
+from fedbus.tools.sites.photos.scores import PhotoScorer
 from fedbus.tools.sites.photos.sided_photos import BothSides
 from fedbus.tools.sites.tab.messages import AskedScores, Labels, Outlook, OwnLabel, Scored, Summed
 from fedbus.tools.sites.tab.photos import TabPhotos
 from fedbus.tools.sites.tab.run import CHOICES, TabRun
-from fedbus.tools.sites.tab.wording import outlook_of, sentence
+from fedbus.tools.sites.tab.wording import outlook_of, score_lines
 from fedbus.tools.sites.task_checks import check_round
 
 _GROUPS = "the record of your groups in this browser"
@@ -90,7 +90,7 @@ class TabSite:
             digest=hashlib.sha256(f"{asked.round} {sha256}".encode()).hexdigest(),
             message=scores.message(event, CHOICES).model_dump_json(),
             counts=scores.accuracy or scores.agreement,
-            lines=tuple(sentence(line) for line in scores.lines(unconfirmed) if line != HOW_TO_TRAIN_ALONE),
+            lines=tuple(score_lines(scores, len(self.photos.listed.held_out), unconfirmed)),
         )
 
     def _adviser(self) -> Adviser:

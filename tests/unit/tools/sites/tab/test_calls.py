@@ -174,9 +174,19 @@ def test_no_text_for_a_tab_names_an_option(run: TaughtRun) -> None:
     choose(tab, run, [f"{CLASSES[number % 3]}/{number}.jpg" for number in range(60)])
     # The own model beats this one, which makes a Python site suggest a command.
     lines = tab.scores(bytes(len(run.model())))["lines"]
-    assert any(line.startswith("An own model") for line in lines)
-    assert "at least 3 sites" in tab.outlook()["limits"][1]
+    assert any(line.startswith("A model of your photos alone fits") for line in lines)
+    assert "at least 3 owners" in tab.outlook()["limits"][1]
     assert "--" not in json.dumps([tab.study, tab.outlook(), lines])
+
+
+@pytest.mark.parametrize(("count", "way_on"), [(20, "try new photos"), (110, "“Test photos”")])
+def test_scores_without_test_labels_use_the_words_of_the_page(run: TaughtRun, count: int, way_on: str) -> None:
+    tab = Tab(run)
+    choose(tab, run, [f"{number}.jpg" for number in range(count)])
+    text = " ".join(tab.scores(run.model())["lines"])
+    assert "not its accuracy" in text
+    assert way_on in text
+    assert [word for word in ("teacher", "site", "own model", "test/") if word in text] == []
 
 
 _IMPORTS = """

@@ -104,7 +104,7 @@ def test_loose_photos_give_the_same_order_groups_sums_and_scores_while_labels_an
     twins.label("tests", 12)
     twins.assert_equal()
     assert (twins.tab.outlook()["photos"], twins.tab.outlook()["labels"]) == (115, 12)
-    assert twins.tab.scores(run.model())["lines"][0].startswith("Accuracy on 12 test photos: teacher")
+    assert twins.tab.scores(run.model())["lines"][0].startswith("Of 12 test photos, the shared model gets")
 
 
 @pytest.mark.parametrize("has_tests", [False, True])
@@ -131,7 +131,14 @@ def test_the_photos_of_a_person_go_into_different_groups(run: TaughtRun, tmp_pat
         assert groups["sizes"].tolist() == [12, 12]
 
 
-def test_the_terms_differ_only_in_the_option(run: TaughtRun, tmp_path: Path) -> None:
+def test_the_terms_differ_only_in_the_option_and_in_whose_code_runs(run: TaughtRun, tmp_path: Path) -> None:
     terms = SiteTerms(COORDINATOR, SiteSetup(tmp_path), ClientPolicy())
     lines = run_request(terms, site_run(run, tmp_path), START_ID).lines
-    assert Tab(run).study["lines"] == [line.replace(" (--min-count)", "") for line in lines]
+    of_python = dict(line.split(": ", 1) for line in lines)
+    in_tab = Tab(run).study["lines"]
+    of_tab = dict(line.split(": ", 1) for line in in_tab)
+    assert of_python["model"].startswith(f"{of_tab['model']}; ")
+    assert "runs no code" not in " ".join(in_tab)
+    assert of_tab["code"].startswith("the coordinator serves this page")
+    shared = [line for line in in_tab if not line.startswith(("words:", "model:", "code:"))]
+    assert shared == [line.replace(" (--min-count)", "") for line in lines if not line.startswith("model:")]
