@@ -98,7 +98,7 @@ def note_other_names(files: Sequence[PhotoFile], classes: Sequence[str], note: N
             ordered = [name for name, _ in names.most_common()]
             hint = spelling_hint(ordered, classes, repair) or f". If a class has a new name, {repair}"
             note(
-                f"the teacher labels {number_of(names.total(), 'photos')} whose {kind} name none of the run's "
+                f"classes are guessed for {number_of(names.total(), 'photos')} whose {kind} name none of the run's "
                 f"classes: {listed(ordered, 10)}{hint}"
             )
 

@@ -64,7 +64,7 @@ async def test_an_owner_gets_through_each_mishap(chromium: Browser, shell: Shell
 
         dropped = next(write_photos(shell.folder / "dropped", [50]).iterdir())
         await tab.page.evaluate(DROP, [dropped.name, [*dropped.read_bytes()]])
-        await expect(tab["#send-news"]).to_have_text("Send 1 new photo")
+        await expect(tab["#send-news"]).to_have_text("Send a new summary")
 
         await tab.go("model")
         await agree(tab, "#delete-all", warning="do not send the same photos again, not even in a later run")
@@ -72,6 +72,7 @@ async def test_an_owner_gets_through_each_mishap(chromium: Browser, shell: Shell
         assert await tab.page.evaluate(STORED) == []
 
         await tab.open(link)
+        await tab["#sent-before #withdraw"].wait_for()
         await tab.choose(others)
         await tab.go("send")
         await tab["#lost-groups"].wait_for()

@@ -22,7 +22,7 @@ import type { SiteRecord } from '../storage/record';
 import { Adding } from './adding';
 import { Album } from './album';
 import { triedWith } from './results';
-import { newsSince } from './stamp';
+import { hasNewPhotos, newsSince } from './stamp';
 
 export const STEPS = ['photos', 'label', 'send', 'model'] as const;
 export type Step = (typeof STEPS)[number];
@@ -108,6 +108,11 @@ export class Site {
   get news(): string | null {
     const { sentStamp } = this.state;
     return sentStamp === null ? null : newsSince(sentStamp, this.album.stamp);
+  }
+
+  get hasNewPhotos(): boolean {
+    const { sentStamp } = this.state;
+    return sentStamp !== null && hasNewPhotos(sentStamp, this.album.stamp);
   }
 
   get hasEnoughPhotos(): boolean {

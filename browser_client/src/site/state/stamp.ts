@@ -15,6 +15,9 @@ export function stampOf(files: number, corrections: readonly OwnLabel[]): string
   return JSON.stringify({ files, labels } satisfies Stamped);
 }
 
+export const hasNewPhotos = (sent: string, now: string): boolean =>
+  (JSON.parse(now) as Stamped).files > (JSON.parse(sent) as Stamped).files;
+
 /** Name what `now` has beyond `sent`, as in "5 new labels and 20 new photos". Return null if they are equal. */
 export function newsSince(sent: string, now: string): string | null {
   const before = JSON.parse(sent) as Stamped;

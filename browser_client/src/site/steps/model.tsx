@@ -1,5 +1,6 @@
 /** The last step: waits for the shared model, and shows it. */
 import type { JSX } from 'preact';
+import { quantity } from '../../dashboard/format';
 import type { SharedModel as Model } from '../coordinator/state';
 import { SharedModel } from '../model/shared_model';
 import { resultsOf } from '../state/results';
@@ -14,8 +15,21 @@ export function ModelStep({ site }: { site: Site }): JSX.Element {
     <div class="sheet broad">
       <Title>The shared model</Title>
       <SendingStatus site={site} />
+      {site.sending.stage === 'included' && <LeftOut site={site} />}
       {model !== null && <Results site={site} model={model} />}
     </div>
+  );
+}
+
+/** New photos can wait for a group although the latest summary is sent. */
+function LeftOut({ site: { album } }: { site: Site }): JSX.Element | null {
+  const { value: outlook } = useLoaded(() => album.outlook(), [album.revision]);
+  const training = album.listed?.training ?? 0;
+  if (outlook === null || outlook.photos >= training) return null;
+  return (
+    <Note id="left-out" kind="caution">
+      <p>Your summary leaves out {quantity(training - outlook.photos, 'photos')}. The step “Send” says why.</p>
+    </Note>
   );
 }
 

@@ -7,6 +7,7 @@ import { Choosing } from './choosing';
 import { Note, Sentences, Title } from './frame';
 import { Invitation, WhoAsks } from './invitation';
 import { Passing } from './passing';
+import { Withdrawal } from './send';
 
 /** A folder can have thousands of files of one unreadable kind. */
 const MOST_NAMES = 200;
@@ -35,6 +36,10 @@ export function PhotosStep({ site }: { site: Site }): JSX.Element {
             <b>A summary was sent with this link before, which this browser does not know.</b> You can use the shared
             model here. To send again, you need other photos than those.
           </p>
+          {site.state.decision === 'withdrawn' && (
+            <p>You have withdrawn. The next model is made without your summary.</p>
+          )}
+          <Withdrawal site={site} />
         </Note>
       )}
       {album.count === 0 ? <Invitation site={site} /> : <Overview site={site} />}

@@ -42,7 +42,7 @@ export function SendStep({ site }: { site: Site }): JSX.Element {
       {outlook !== null && <Terms outlook={outlook} lines={lines} />}
       {!isApproved && isPossible && <Approval site={site} />}
       {(outlook !== null || problem !== '') && <SentLog site={site} />}
-      {isApproved && site.maySend && <Withdrawal site={site} />}
+      <Withdrawal site={site} />
     </div>
   );
 }
@@ -113,7 +113,7 @@ function LostGroups({ site }: { site: Site }): JSX.Element {
       <p>
         <b>This browser sends nothing.</b> A summary was sent with this link before, from another browser or before this
         one was cleared. A second summary of the same photos could reveal single photos. The earlier one stays in the
-        model, and you still get each new model.
+        model unless you withdraw, and you still get each new model.
       </p>
       <button type="button" class="quiet" id="other-photos" onClick={() => void declare()}>
         These are other photos than those I sent before
@@ -122,7 +122,11 @@ function LostGroups({ site }: { site: Site }): JSX.Element {
   );
 }
 
-function Withdrawal({ site }: { site: Site }): JSX.Element {
+/** An owner whose earlier summary comes from another browser can withdraw it too, without any approval here. */
+export function Withdrawal({ site }: { site: Site }): JSX.Element | null {
+  const { decision, lacksGroups } = site.state;
+  const takesPart = decision === 'approved' || (decision === 'undecided' && lacksGroups);
+  if (!takesPart || !site.maySend) return null;
   const withdraw = async (): Promise<void> => {
     const details =
       'This page sends no more summaries, and the next model is made without yours. What you have sent stays with ' +

@@ -11,9 +11,12 @@ interface Status {
 
 export function statusOf(site: Site): Status {
   const { sending } = site;
-  const { decision, model, end } = site.state;
+  const { decision, model, end, lacksGroups } = site.state;
   if (decision === 'withdrawn') {
     return { title: 'You have withdrawn.', detail: 'The next model is made without your summary.' };
+  }
+  if (lacksGroups && site.maySend) {
+    return { title: 'This browser sends nothing.', detail: 'It does not know your earlier summary.' };
   }
   if (end !== null && sending.stage !== 'included') {
     return { title: 'The model does not have your latest summary.', detail: 'The run has ended.' };
@@ -28,7 +31,7 @@ export function statusOf(site: Site): Status {
     case 'included':
       return { title: 'The model has your latest summary.', detail: '' };
     case 'unsent':
-      if (site.news !== null) return { title: `Not yet in the model: ${site.news}.`, detail: '' };
+      if (site.news !== null) return { title: `Since your last summary: ${site.news}.`, detail: '' };
       return {
         title: model === null ? 'There is no model yet.' : 'The model does not have your latest summary yet.',
         detail: model === null ? 'Sending your summary makes one.' : '',
@@ -42,13 +45,13 @@ export function SendNews({ site }: { site: Site }): JSX.Element {
   if (state.decision !== 'approved' || state.lacksGroups || !site.hasEnoughPhotos) {
     return (
       <button type="button" id="go-on" onClick={() => site.go('send')}>
-        Next: send
+        {state.lacksGroups ? 'See why' : 'Next: send'}
       </button>
     );
   }
   return (
     <button type="button" id="send-news" disabled={site.adding.activity !== null} onClick={() => site.send()}>
-      Send {news ?? 'now'}
+      {site.hasNewPhotos ? 'Send a new summary' : `Send ${news ?? 'now'}`}
     </button>
   );
 }

@@ -31,10 +31,11 @@ function Goal({ site }: { site: Site }): JSX.Element {
   let text = `${counted(labels.length)} of ${quantity(goal, 'labels')}`;
   if (labelled >= goal) text = `Your folders label ${quantity(labelled, 'photos')}`;
   if (labels.length >= goal) text = quantity(labels.length, 'labels');
+  const soFar = labelled > 0 ? `${counted(labelled)} from folders too.` : 'Not sent yet.';
   return (
     <>
       <p id="label-count" data-count={labels.length}>
-        <b>{text}</b> <span class="soft">{isEnough ? 'That is a good start.' : 'Not sent yet.'}</span>
+        <b>{text}</b> <span class="soft">{isEnough ? 'That is a good start.' : soFar}</span>
       </p>
       <Meter label="Labels" share={isEnough ? 1 : labels.length / goal} />
       <button type="button" id="go-on" class={isEnough ? '' : 'quiet'} onClick={() => site.go('send')}>

@@ -19,7 +19,7 @@ from fedbus.tools.sites.photos.sketches import Sketches
 from fedbus.tools.sites.tab.folders import persons_of, photos_of
 from fedbus.tools.sites.tab.messages import MAX_TAB_PHOTOS, Folder, Guess, Listed, PhotoSide
 from fedbus.tools.sites.tab.run import CHOICES, TabRun
-from fedbus.tools.sites.tab.wording import sentence
+from fedbus.tools.sites.tab.wording import notes_on_folder_labels, sentence
 
 _FEWEST_SECRET_BYTES = 16
 
@@ -82,7 +82,7 @@ class TabPhotos:
             held_out=len(held_out),
             labelled=len(training.labels) + len(held_out.labels),
             has_enough=len(training) >= CHOICES.min_count,
-            notes=tuple(map(sentence, notes)),
+            notes=(*notes_on_folder_labels(training), *map(sentence, notes)),
         )
 
     def _both_sides(self, photos: Mapping[str, PhotoFile], sides: Mapping[str, Side]) -> BothSides:

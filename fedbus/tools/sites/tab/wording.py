@@ -31,6 +31,17 @@ def sentence(text: str) -> str:
     return f"{text[:1].upper()}{text[1:]}{'' if text.endswith(('.', '?')) else '.'}" if text else ""
 
 
+def notes_on_folder_labels(training: Photos) -> Iterator[str]:
+    """Warn if folders label only some classes. These labels can carry over to all photos of the other classes."""
+    used = set(training.labels.values())
+    missing = [name for index, name in enumerate(training.classes) if index not in used]
+    if used and missing and len(training.labels) < len(training):
+        yield (
+            f"Your folders label no photo as: {listed(missing, MOST_NAMED_CLASSES)}. If you have such photos, label "
+            "a few of each class. Until then, they may get the classes of your folders."
+        )
+
+
 def outlook_of(config: RunConfig, training: Photos, grouping: Grouping, labels: int) -> Outlook:
     """Describe the sums of these groups. ``labels`` is the number of the training photos that have one."""
     photos = sum(len(group.photos) for group in grouping.sent)

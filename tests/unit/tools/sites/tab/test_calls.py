@@ -139,7 +139,7 @@ def test_chosen_folders_are_classes_and_a_misspelt_one_is_noted(run: TaughtRun) 
     assert choose(tab, run, ["red/1.jpg", "red/2.jpg"])["labelled"] == 2
     listed = choose(tab, run, ["red/1.jpg", "Lime/1.jpg", "bluee/1.jpg"])
     assert listed["labelled"] == 2
-    assert "Did you mean 'blue' for 'bluee'?" in listed["notes"][0]
+    assert "Did you mean 'blue' for 'bluee'?" in listed["notes"][1]
     renamed = tab.arrange([("bluee/1.jpg", id_of(2)), ("blue/1.jpg", id_of(2))])
     assert renamed["notes"] == ["Copies of other photos count once: 1 (bluee/1.jpg)."]
 
@@ -187,6 +187,11 @@ def test_scores_without_test_labels_use_the_words_of_the_page(run: TaughtRun, co
     assert "not its accuracy" in text
     assert way_on in text
     assert [word for word in ("teacher", "site", "own model", "test/") if word in text] == []
+
+
+def test_folders_for_only_some_classes_give_a_warning(run: TaughtRun) -> None:
+    paths = [f"{CLASSES[number % 3] if number % 3 < 2 else 'misc'}/{number}.jpg" for number in range(30)]
+    assert choose(Tab(run), run, paths)["notes"][0].startswith(f"Your folders label no photo as: {CLASSES[2]}.")
 
 
 _IMPORTS = """
