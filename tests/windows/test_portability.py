@@ -24,9 +24,12 @@ NEVER_CALLED = {"fedbus.agents.core.strategies.stored_updates"}
 """Sites import these modules, but only the aggregator runs them."""
 UNPORTABLE_MODULES = {*OF_POSIX, f"{SYSTEMS}.windows", "fcntl", "msvcrt", "pwd", "resource", "shlex", "termios"}
 UNPORTABLE_CODE = re.compile(
-    r"sys\.platform|os\.name\b|os\.open\(|add_signal_handler|pass_fds|preexec_fn|symlink_to|mode=0o700|np\.longdouble"
+    r'sys\.platform(?! == "emscripten")|'
+    r"os\.name\b|os\.open\(|add_signal_handler|pass_fds|preexec_fn|symlink_to|mode=0o700|np\.longdouble"
 )
-"""Branches, and what exists on Windows but fails there or means something else."""
+"""Branches, and what exists on Windows but fails there or means something else.
+
+A branch for Python in a tab is the same on every operating system."""
 
 
 @pytest.fixture(scope="module")
