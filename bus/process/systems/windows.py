@@ -264,6 +264,8 @@ def crash_of(status: int) -> str | None:
 @contextmanager
 def handling_stop_signals(loop: AbstractEventLoop, handle: Callable[[], None]) -> Iterator[None]:
     """Handle Ctrl-C and Ctrl-Break. The event loop takes no handlers here, but a signal does wake it."""
+    # Python would print a traceback if the loop's socket is full, although the loop then wakes anyway.
+    signal.set_wakeup_fd(signal.set_wakeup_fd(-1), warn_on_full_buffer=False)
     with ExitStack() as stack:
         for number in (signal.SIGINT, signal.SIGBREAK):
             earlier = signal.signal(number, lambda *_: loop.call_soon_threadsafe(handle))
