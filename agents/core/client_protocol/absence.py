@@ -39,7 +39,7 @@ class Awaited:
     """The sites that owe an update or an evaluation, and how many of those the quorum still needs.
 
     Attributes:
-        is_urgent: whether somebody is known to wait for the result.
+        is_urgent: whether a person, such as an owner in a browser, is waiting for the result.
     """
 
     needed: int

@@ -27,15 +27,15 @@ RECONNECT_S = 15.0
 """Seconds for which all sites must be away before the coordinator's round ends without updates. After a restart of the
 server, they need a moment to come back."""
 APPROVAL_S = 30.0
-"""Seconds for which the first model waits for connected sites to approve, unless somebody waits for it."""
+"""Seconds for which the first model waits for connected sites to approve, unless the round is urgent."""
 HURRY_S = 10.0
-"""Seconds that a site at work gets once somebody waits for the round's end."""
+"""Seconds that a working site has left once the round is urgent."""
 SHORTEST_WORK_S = 30.0
 """Otherwise it gets ``deadline_s``, and at least this."""
 
 
 class OwnerAttendance(Attendance):
-    """Tracks what the sites owe, who has requested rounds, and whether somebody waits for the open one."""
+    """Tracks what the sites owe, who has requested rounds, and whether the open round is urgent."""
 
     def __init__(self, started: RunStarted) -> None:
         super().__init__(started)

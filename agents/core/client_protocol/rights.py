@@ -198,7 +198,7 @@ def shown[M: BusMessage](grant: Grant, message: M, scope: RunScope | None) -> M 
 
 
 def _without_other_sites[M: BusMessage](message: M, site: str) -> M | None:
-    """Return an event without what a single other site has said about a model. Often only one owner is there."""
+    """Hide a single other site's scores and problems. Often only one owner has scored a model."""
     if isinstance(message, events.EvaluationFailed):
         # The reason has the problem of each site.
         return message.model_copy(update={"reason": ""})

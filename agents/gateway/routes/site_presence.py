@@ -179,7 +179,8 @@ class SitePresence:
     async def _with_missed_revocation(self, excuses: Sequence[UpdateRejected | UserEvaluated]) -> set[str]:
         """Return the sites that were revoked after the last look at the tokens. Their sums would stay in the model."""
         invited = self._invited()
-        sites = {excuse.user for excuse in excuses if isinstance(excuse, UpdateRejected) and invited.get(excuse.user)}
+        without_update = {excuse.user for excuse in excuses if isinstance(excuse, UpdateRejected)}
+        sites = {site for site in without_update if invited.get(site)}
         if not sites:
             return sites
         try:
