@@ -19,17 +19,24 @@ export interface Env {
 }
 
 /**
- * An image file, `<img>`, `<canvas>`, the current frame of a `<video>`, or `ImageData`. It is resized for the model.
+ * An image file, `<img>`, `<canvas>`, the current frame of a `<video>`, or `ImageData`. It is resized for the model,
+ * and transparent areas become white.
  */
 export type Example = ImageBitmapSource | ArrayLike<number> | string | Row;
 /** The cells of a row by the names of their columns, for a run on a table. */
 export type Row = Readonly<Record<string, string | number | boolean | null>>;
 /** Images, vectors or texts, such as an array or a `FileList`. A model takes one of the three. */
 export type Examples = Iterable<Example> | ArrayLike<Example>;
-/** For each example a class name or index. For a model that estimates a number, the number itself. */
+/**
+ * For each example a class name or index. For a model that estimates a number, the number itself. For a language model,
+ * the next token.
+ */
 export type Labels = Iterable<string | number> | ArrayLike<string | number>;
 
-/** `auto` measures GPU and CPU, and takes the faster one. `wasm` is the CPU. */
+/**
+ * `auto` measures GPU and CPU, and takes the faster one. `wasm` is the CPU. Only `auto` uses the faster kernels for a
+ * ViT with int8 layers. Safari and all browsers on iOS count as having no WebGPU, because its runtime crashes there.
+ */
 export type Device = 'auto' | 'wasm' | 'webgpu';
 
 export interface Prediction {
@@ -54,7 +61,10 @@ export interface Evaluation {
 export interface EpochResult {
   /** Counts from 1. */
   readonly epoch: number;
-  /** The mean loss of the epoch's examples, each before its step. */
+  /**
+   * The mean loss of the epoch's examples, each before its step. Unlike that of `evaluate`, it includes label smoothing
+   * and unused outputs.
+   */
   readonly loss: number;
   readonly validation?: Evaluation;
 }
@@ -107,6 +117,7 @@ export interface FitOptions extends CallOptions {
   shuffle?: boolean;
   /** Determines the orders and the examples that are held out. Training is reproducible without a seed, too. */
   seed?: number;
+  /** Training does not wait for a promise that this or `onStep` returns. */
   onEpoch?: (result: EpochResult) => void;
   onStep?: (result: StepResult) => void;
 }
@@ -192,9 +203,12 @@ export interface VisitorState {
   readonly status: VisitorStatus;
   /** The oldest first. */
   readonly examples: readonly KeptExample[];
-  /** The labels that `relabel` takes. For a regression, it takes any number. */
+  /** The labels that `relabel` takes, unless there are more than 2,000. For a regression, it takes any number. */
   readonly classes: readonly string[];
-  /** The names by which the operator can take this browser's answers out. Empty if there is no way or need. */
+  /**
+   * The names by which the operator can take this browser's answers out. Empty if there is no way or need. They appear
+   * with the first update, and stay after `forget`.
+   */
   readonly pseudonyms: readonly string[];
   /** False if the browser refuses storage, so that the examples last only until the page closes. */
   readonly isStored: boolean;
@@ -248,7 +262,7 @@ export interface ConsentFacts {
 /** A text with placeholders such as `{count}`, or one for each plural form of the language. */
 export type Phrase = string | (Readonly<Partial<Record<Intl.LDMLPluralRule, string>>> & { readonly other: string });
 
-/** The words of `<fedbus-client>` by their keys, which the README lists. */
+/** The words of `<fedbus-client>` by their keys, which words.json lists. They are never read as HTML. */
 export interface Words {
   /** What visitors read for the names of classes, columns and categories. */
   readonly names?: Readonly<Record<string, string>>;
@@ -263,7 +277,10 @@ export interface ClientOptions {
    * what the page sends has changed.
    */
   consent: (offer: Offer) => boolean | Promise<boolean>;
-  /** The client's name at the gateway, by default a random one. No two visitors may have the same. */
+  /**
+   * The client's name at the gateway, by default a random one. No two visitors may have the same. A run with visitors
+   * ignores it.
+   */
   name?: string;
   device?: Device;
   /** Keep a phone from locking its screen, which would stop the training. By default false. */

@@ -97,7 +97,10 @@ export class Model {
     return this.#calls.call('predict', request, options);
   }
 
-  /** Train on these examples, and return the result of each epoch. Each call begins with a new optimizer. */
+  /**
+   * Train on these examples, and return the result of each epoch. Each call begins with a new optimizer, and takes at
+   * most 1,000,000 examples and 1 GiB of them after resizing.
+   */
   async fit(examples: Examples, labels: Labels, options: FitOptions = {}): Promise<EpochResult[]> {
     const { validation, epochs, batchSize, learningRate, shuffle, seed } = options;
     const heldOut = Array.isArray(validation)
@@ -116,7 +119,10 @@ export class Model {
     return this.#calls.call('evaluate', labelled(examples, labels), options);
   }
 
-  /** Return the trained weights as safetensors, with the names that they have in PyTorch. */
+  /**
+   * Return the trained weights as safetensors, with the names that they have in PyTorch. Load them there with
+   * `strict=False`. LoRA is not merged.
+   */
   save(): Promise<Blob> {
     return this.#calls.call('save', undefined);
   }

@@ -100,7 +100,7 @@ export class Client {
     });
   }
 
-  /** Finish the current task, and take no more. */
+  /** Finish the current task, and take no more. In a run with visitors, leave at once. */
   pause(): void {
     this.#stops += 1;
     if (this.#visit !== null) this.#visit.pause();
@@ -116,6 +116,10 @@ export class Client {
   /**
    * Train on the visitor's own examples once in each round of the open run. They stay in the browser; the update is sent.
    * A visitor who has agreed to less is asked again. Empty lists end this, and abandon the task in training.
+   *
+   * The examples replace those of one simulated user. For a run on a table, pass rows, or vectors that are standardised
+   * with the gateway's `/runs/RUN/standardisation`. They are never used in a run that keeps a state for each user, such
+   * as `scaffold`, because other visitors download these states.
    */
   async use(examples: Examples, labels: Labels): Promise<void> {
     return this.#inTurn(examples, labels, async (sent) => {
@@ -126,7 +130,10 @@ export class Client {
 
   /**
    * Give examples to a run with visitors: ask for consent, keep them in the browser, and start to train. Return false
-   * if the visitor declines.
+   * if the visitor declines. Also add what the model got right, or the operator's figures are too low.
+   *
+   * With class sums, the same example does not count twice, even after `forget`. A new run with the same name deletes
+   * the kept examples.
    */
   async add(examples: Examples, labels: Labels): Promise<boolean> {
     const stops = this.#stops;

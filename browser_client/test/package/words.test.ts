@@ -87,9 +87,7 @@ test.each([
   expect(doubtAbout({ label: 'a', score }, { classes: ['a', 'b'], answers })).toBe(doubt);
 });
 
-test('the README lists all words as they are', () => {
-  const readme = readFileSync(new URL('../../package/README.md', import.meta.url), 'utf8');
-  const blocks = readme.split('## All words')[1]!.matchAll(/```json\n(.*?)```/gs);
-  const listed = [...blocks].map(([, json]) => JSON.parse(json!));
-  expect(new Set(listed)).toEqual(new Set(Object.values(ENGLISH)));
+test('words.json lists all words as they are', () => {
+  const groups = JSON.parse(readFileSync(new URL('../../package/words.json', import.meta.url), 'utf8'));
+  expect(new Set(Object.values(groups))).toEqual(new Set(Object.values(ENGLISH)));
 });

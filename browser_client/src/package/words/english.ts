@@ -1,7 +1,7 @@
 /**
  * The English texts of `<fedbus-client>`. They are in groups, so that each script bundles only those that it shows.
  *
- * A website can replace any phrase by its key, so the keys are public, and the package's README lists them. `{name}` is
+ * A website can replace any phrase by its key, so the keys are public, and package/words.json lists them. `{name}` is
  * a placeholder, and `count` selects between the plural forms `one` and `other`. The build reads this file, so it
  * imports nothing.
  */
