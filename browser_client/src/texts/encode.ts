@@ -1,4 +1,9 @@
-/** Converts texts into token ids: their bytes, or the tokens of a model's `tokenizer.json`. Mirrors data/tokens.py. */
+/**
+ * Converts texts into token ids: their bytes, or the tokens of a model's `tokenizer.json`. Mirrors data/tokens.py.
+ *
+ * With the multilingual MiniLM, the two differ for a few rare spellings: half-width katakana with voicing marks,
+ * letters with two separately encoded accents, and the control character U+0085.
+ */
 import { CHUNK_MS, within } from '../objects/stalls';
 import { PADDING } from '../schemas/generated/constants';
 import type { Rows } from '../training/shards';
