@@ -62,7 +62,7 @@ LABELS = {
     "flchain": "death",
     "diamonds": "price",
 }
-"""The label of each table. docs/measurements/sites.md names their sources."""
+"""The label of each table. benchmarks/results.md and docs/measurements/sites.md name their sources."""
 Array = NDArray[Any]
 
 
