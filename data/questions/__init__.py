@@ -3,5 +3,8 @@
 The checks compare rows, but only to write a schema or to refuse a column. Under a schema, how a cell is read never
 depends on them.
 
-Open ``asking.py`` first. ``docs/sites/site_data.md`` lists each guess of the reader, and why the others are harmless.
+Other guesses of the reader lose nothing, and raise no question: blanks, a final full stop, the kind of dash and the
+form of accents do not count, and a 32-bit 5.6999998 is the 5.7 that was typed.
+
+Open ``asking.py`` first.
 """
