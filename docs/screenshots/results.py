@@ -37,11 +37,10 @@ async def corrected(report: Path) -> None:
 
 
 async def review(file: Path) -> None:
-    """Take the pictures of the review page with this list, on a desktop and on a phone. They change no label."""
+    """Take the picture of the review page with this list. That changes no label."""
     async with chromium() as browser, review_page(LabelList(file)) as address:
-        for name, width in (("review", 1280), ("review_phone", 390)):
-            page = await browser.new_page(viewport={"width": width, "height": HEIGHT}, color_scheme="light")
-            await page.goto(address)
-            await page.locator(".tile").first.wait_for()
-            await expect(page.locator("canvas:not([data-state])")).to_have_count(0)
-            await page.screenshot(path=FOLDER / f"{name}.jpg", quality=80)
+        page = await browser.new_page(viewport={"width": 1280, "height": HEIGHT}, color_scheme="light")
+        await page.goto(address)
+        await page.locator(".tile").first.wait_for()
+        await expect(page.locator("canvas:not([data-state])")).to_have_count(0)
+        await page.screenshot(path=FOLDER / "review.jpg", quality=80)
