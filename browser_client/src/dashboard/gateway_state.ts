@@ -19,7 +19,7 @@ const POLL_MS = 3_000;
 /** Milliseconds until a deletion fails. The broker overwrites each message on its disk. */
 const DELETION_MS = 3_600_000;
 
-/** A kind of thing that a token may get. docs/operate/tokens.md lists the paths of each. */
+/** A kind of thing that a token may get. docs/reference/http.md has the kind of each path. */
 export type Kind = (typeof KINDS)[number];
 
 /** State of the connection to the gateway. `none` means that there is no gateway: the dashboard shows files only. */

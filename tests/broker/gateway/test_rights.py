@@ -20,7 +20,7 @@ from websockets.asyncio.client import connect
 from fedbus.agents.core.client_protocol import recent_objects
 from fedbus.agents.core.client_protocol.grants import Bearer
 from fedbus.agents.core.client_protocol.messages import Hello
-from fedbus.agents.core.client_protocol.rights import EVENT_KINDS, Kind
+from fedbus.agents.core.client_protocol.rights import EVENT_KINDS, RIGHTS, Kind
 from fedbus.agents.core.schemas import events
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
@@ -39,7 +39,8 @@ from tests.broker.gateway.rights_world import REASON, SCORE, FullRun, config_wit
 from tests.conftest import wait_for
 from tests.support import builders
 
-MANUAL = (Path(__file__).parents[3] / "docs" / "operate" / "tokens.md").read_text()
+DOCS = Path(__file__).parents[3] / "docs"
+MANUAL = (DOCS / "operate" / "tokens.md").read_text()
 UNLISTED_OBJECTS = {
     "run.started:server_state",
     "run.started:forked_from.server_state",
@@ -55,7 +56,7 @@ UNLISTED_OBJECTS = {
     "model.published:parent",
     "run.finished:final_model",
 }
-"""The fields that grant nothing, and that the manual sums up as "whatever this table does not list"."""
+"""The fields that grant nothing, and that the manual sums up as "whatever is not listed"."""
 REQUESTS = dict(routes())
 """The kind that each route declares, by its method and path."""
 UNKNOWN = "never"
@@ -69,17 +70,27 @@ def table_under(heading: str) -> dict[str, dict[str, str]]:
     return {row[0]: dict(zip(head[1:], row[1:], strict=True)) for row in rows}
 
 
+def tokens_in(cell: str) -> dict[str, str]:
+    """Return "yes" or "own" for each token in a cell such as "train, site (own)", "all but phone" or "none"."""
+    if cell.startswith("all"):
+        excepted = cell.removeprefix("all but ").split(", ")
+        return {token: "yes" for token in get_args(Bearer) if token not in excepted}
+    tokens = [] if cell == "none" else cell.split(", ")
+    return {token.removesuffix(" (own)"): "own" if token.endswith(" (own)") else "yes" for token in tokens}
+
+
 RUNS = table_under("Runs")
-KINDS = table_under("Kinds")
+KINDS = {kind: tokens_in(row["tokens"]) for kind, row in table_under("Kinds").items()}
 KIND_OF = {
     name: kind
-    for kind, row in table_under("What belongs to each kind").items()
-    for name in re.findall("`(.*?)`", row["paths, events and objects"])
+    for kind, row in table_under("Kinds").items()
+    for name in re.findall("`(.*?)`", row["events and objects"])
 }
+KIND_OF_REQUEST = dict(re.findall(r"(?m)^\| `(.+?)` \| (.*?) \|", (DOCS / "reference" / "http.md").read_text()))
 
 
 def kind_of_request(request: str) -> str:
-    return KIND_OF.get(request) or KIND_OF[request.split()[1]]
+    return KIND_OF_REQUEST[request] or "public"
 
 
 @dataclass
@@ -99,7 +110,7 @@ class Holder:
         return f"{self.column} of {self.own}"
 
     def may(self, kind: str, user: str | None = None) -> bool:
-        cell = KINDS[kind][self.column]
+        cell = KINDS[kind].get(self.column)
         return cell == "yes" or (cell == "own" and user in (None, self.site))
 
     def knows(self, run: FullRun) -> bool:
@@ -167,18 +178,15 @@ async def world(bus: Bus, tmp_path: Path) -> World:
 
 
 def test_every_token_path_event_and_object_has_a_rule() -> None:
-    assert {tuple(sorted(row)) for row in (*RUNS.values(), *KINDS.values())} == {tuple(sorted(get_args(Bearer)))}
-    assert set(KINDS) == {*get_args(Kind), "secrets"} == set(KIND_OF.values()) - {"public"}
-    assert {request: kind_of_request(request) for request in REQUESTS} == {
-        request: kind or "public" for request, kind in REQUESTS.items()
-    }
+    assert {tuple(sorted(row)) for row in RUNS.values()} == {tuple(sorted(get_args(Bearer)))}
+    assert {kind: set(tokens) for kind, tokens in KINDS.items()} == {**RIGHTS, "secrets": set()}
+    assert set(RIGHTS) == set(get_args(Kind))
+    assert KIND_OF_REQUEST == REQUESTS
     own_events = [event for event in payloads() if event.__module__.startswith("fedbus.")]
     assert {event: KIND_OF[event.TYPE] for event in (*own_events, events.Progress)} == EVENT_KINDS
     objects = {path for event in own_events for path in fields_with_objects(event, f"{event.TYPE}:")}
     objects |= {*fields_with_objects(RunDataset, "run.started:dataset."), "run.started:artifacts.files"}
-    assert objects - UNLISTED_OBJECTS == {name for name in KIND_OF if ":" in name and "/" not in name}
-    paths = {request.split()[1] for request in REQUESTS}
-    assert {name.split()[-1] for name in KIND_OF if "/" in name} <= paths
+    assert objects - UNLISTED_OBJECTS == {name for name in KIND_OF if ":" in name}
 
 
 async def answer(http: httpx2.AsyncClient, request: str, headers: dict[str, str], run: str = "") -> tuple[int, str]:
