@@ -1,4 +1,4 @@
-// Make the calls that docs/operate/security.md lists with the login `evaluator`, and some that the broker must refuse.
+// Make a stock client's usual calls with the login `evaluator`, and some that the broker must refuse.
 import assert from 'node:assert/strict';
 import { jetstream, jetstreamManager } from '@nats-io/jetstream';
 import { Objm } from '@nats-io/obj';
