@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from fedbus.session import Fedbus, Run, connect, local
     from fedbus.simulated_run import Simulation
     from fedbus.simulation import simulate
-    from fedbus.tools.analysis.replay import Difference, Replay
+    from fedbus.tools.analysis.replay.outcome import Difference, Replay
     from fedbus.tools.own_code.child.task import UserTask
 
     __version__: str
@@ -120,7 +120,7 @@ __all__ = [
 ]
 
 _MODULES = {
-    "fedbus.tools.analysis.replay": ("Difference", "Replay"),
+    "fedbus.tools.analysis.replay.outcome": ("Difference", "Replay"),
     "fedbus.agents.core.schemas.obstacles": ("Obstacle",),
     "fedbus.agents.core.schemas.run_config": ("RunConfig",),
     "fedbus.tools.own_code.child.task": ("UserTask",),

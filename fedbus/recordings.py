@@ -17,7 +17,8 @@ from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.bus.recording import files
 from fedbus.results import Event, Report, public_event, report_of, study_html
 from fedbus.tools.analysis.fit_result import note_result
-from fedbus.tools.analysis.replay import Replay, replay_run
+from fedbus.tools.analysis.replay.outcome import Replay
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.result_table import as_frame
 from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.analysis.tables import TableName, table_of

@@ -17,11 +17,13 @@ from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.analysis import report
 from fedbus.tools.analysis.fit_tables import effects_table, result_in_words
-from fedbus.tools.analysis.paper.document import Paper, paper_of
+from fedbus.tools.analysis.paper.document import Paper
 from fedbus.tools.analysis.paper.entries import tally
+from fedbus.tools.analysis.paper_files import paper_of
 from fedbus.tools.analysis.report.agreement_text import true_accuracies_in_a_line
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.real_text import absences, pooled_table, real_users_table
 from fedbus.tools.analysis.report.rounds_text import model_headings, model_rows
 from fedbus.tools.analysis.report.side_by_side_text import side_by_side_table
@@ -55,7 +57,7 @@ class Event:
         return payload.TYPE
 
 
-class Report(report.RunReport):
+class Report(RunReport):
     """The content of ``report.json`` as typed fields. Notebooks display it as a table."""
 
     def __repr__(self) -> str:
@@ -131,4 +133,4 @@ def report_of(view: RunView, details: EvaluationDetails | None, events: Sequence
     users = None
     with contextlib.suppress(NoUserResultsError):
         users = users_of_result(view, events, details)
-    return Report(**dict(report.build_report(view, details, users=users)))
+    return Report(**dict(build_report(view, details, users=users)))

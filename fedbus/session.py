@@ -33,15 +33,15 @@ from fedbus.recordings import Recording, load_recording
 from fedbus.results import Event, Report, public_event, report_of, study_html
 from fedbus.run_failure import RunFailedError
 from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn_of, write_label_list
-from fedbus.tools.analysis.report import read_details
-from fedbus.tools.analysis.report.details import note_fit_result
+from fedbus.tools.analysis.report.details import note_fit_result, read_details
 from fedbus.tools.analysis.result_table import as_frame
 from fedbus.tools.analysis.saved_report import save_report
 from fedbus.tools.analysis.tables import TableName, TableUnknownError, table_of
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name, round_to_request
+from fedbus.tools.run_control.run_commands import begin_round, cancel_run, round_to_request
 from fedbus.tools.run_control.run_lookup import CONNECT_S, events_so_far, find_run
+from fedbus.tools.run_control.run_setup import begin_run, new_run_name
 from fedbus.tools.run_control.site_start import adapted_to_sites
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.starting.request import RunRequest

@@ -12,7 +12,7 @@ from fedbus.bus.recording import files
 from fedbus.bus.recording.lines import Include
 from fedbus.recordings import Recording
 from fedbus.results import Event, Report, study_html
-from fedbus.tools.analysis.replay import Replay
+from fedbus.tools.analysis.replay.outcome import Replay
 from fedbus.tools.analysis.result_table import as_frame
 from fedbus.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.tools.analysis.tables import TableName, results_table

@@ -20,8 +20,8 @@ from fedbus.run_settings import Settings, WrongArgumentError, log_doubts, prepar
 from fedbus.simulated_run import Simulation
 from fedbus.tools.run_control.data_notices import DataNotice
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_models import find_models
+from fedbus.tools.run_control.run_setup import new_run_name
 from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.run_control.site_lookup import with_sites
 from fedbus.tools.run_control.start_notices import start_notices

@@ -25,8 +25,8 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_commands import begin_run
 from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.system.chromium import FLAGS, find_chromium
 from fedbus.tools.system.local_system import running_system
 

@@ -15,8 +15,9 @@ from fedbus.tools.cli.shared.from_options import successor_of_options
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_commands import begin_run, cancel_run
+from fedbus.tools.run_control.run_commands import cancel_run
 from fedbus.tools.run_control.run_models import BEST, NEWEST
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.run_control.run_sources import DataForModel
 from tests.broker.test_model_export import evaluate, started
 

@@ -17,8 +17,9 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.samples import write_images
 from fedbus.session import DisconnectedError
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_commands import RoundRefusedError, RunNameTakenError
+from fedbus.tools.run_control.run_commands import RoundRefusedError
 from fedbus.tools.run_control.run_lookup import RunUnknownError
+from fedbus.tools.run_control.run_setup import RunNameTakenError
 from fedbus.tools.system.processes import ProcessFailedError
 from tests.support.resolving import resolve_settings
 

@@ -31,7 +31,7 @@ from fedbus.data.preparing.options import Preparation
 from fedbus.run_settings import request_of
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.data_preparation import prepare_data
-from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.run_control.undo import go_back
 from fedbus.tools.starting.preparer import RunPreparer
 from tests.broker.gateway.test_undo import colours  # noqa: F401

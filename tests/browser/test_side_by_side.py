@@ -10,7 +10,7 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.tools.analysis.report import recorded_to_view
+from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
 from fedbus.tools.analysis.report.write import render_html
 from tests.browser.test_dashboard import AXE, go, problems_of
 from tests.support.builders import RUN

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.runtime import pooling
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.tools.experiments.measures import BEST, RunMeasure
 from fedbus.tools.experiments.scores import read_scores

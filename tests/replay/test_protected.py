@@ -28,7 +28,7 @@ from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.testing import Trial, crash, simulate
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.cli.main import app
 from fedbus.tools.simulation.helpers import SimulatedHelpers
 from fedbus.tools.simulation.round_data import Vector

@@ -18,8 +18,9 @@ from fedbus.agents.core.views.status import RunSummary
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.exported.code_model import write_tensors
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.analysis.replay import replay_run
-from fedbus.tools.analysis.report import build_report, results_in_words
+from fedbus.tools.analysis.replay.replay import replay_run
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.text import results_in_words
 from fedbus.tools.analysis.tables import round_rows
 from fedbus.tools.analysis.verify import verify_recording
 from fedbus.tools.cli.main import app

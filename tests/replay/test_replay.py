@@ -35,7 +35,8 @@ from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen
-from fedbus.tools.analysis.replay import ROLES, Replay, Role, replay_run
+from fedbus.tools.analysis.replay.outcome import ROLES, Replay, Role
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.cli.main import app
 from tests.conftest import SMALL_RUN
 from tests.support.verified import problems_of

@@ -24,7 +24,7 @@ from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.process.tasks import background
 from fedbus.run_settings import request_of
-from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.starting.preparer import RunPreparer
 
 

@@ -22,9 +22,9 @@ from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.statistics.fit_examples import FitScorer
-from fedbus.tools.analysis.replay import HeldOut, find_object
 from fedbus.tools.analysis.replay.earlier_rules import ScorerOfBothRankings
-from fedbus.tools.analysis.replay.recorded import Objects, first_start
+from fedbus.tools.analysis.replay.evaluations import HeldOut
+from fedbus.tools.analysis.replay.recorded import Objects, find_object, first_start
 
 
 @contextlib.contextmanager

@@ -15,9 +15,11 @@ from fedbus.bus.interface import EventBus
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.fit_result import refuse_study
 from fedbus.tools.analysis.fit_tables import coefficient_files
-from fedbus.tools.analysis.paper.document import paper_of
-from fedbus.tools.analysis.paper.files import paper_files
-from fedbus.tools.analysis.report import RunReport, build_report, read_details, recorded_to_view
+from fedbus.tools.analysis.paper_files import paper_files, paper_of
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.content import RunReport
+from fedbus.tools.analysis.report.details import read_details
+from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
 from fedbus.tools.analysis.report.photo_files import PHOTO_FOLDER
 from fedbus.tools.analysis.report.write import check_report_outputs, html_file, json_file, replace_report
 from fedbus.tools.analysis.result_table import as_csv

@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.side_by_side import PHOTO_MEASURES, SideBySide
 from fedbus.bus.errors import FedbusError
 from fedbus.tools.analysis.fit_tables import coefficients_table
 from fedbus.tools.analysis.paper.data_tables import StudyTableName, study_table
-from fedbus.tools.analysis.report import build_report
+from fedbus.tools.analysis.report.build import build_report
 from fedbus.tools.analysis.report.content import RoundReport
 from fedbus.tools.analysis.result_table import ResultTable
 from fedbus.tools.views.doubts import result_warnings

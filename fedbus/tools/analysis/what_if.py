@@ -36,7 +36,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import some_of
-from fedbus.tools.analysis.replay import HeldOut
+from fedbus.tools.analysis.replay.evaluations import HeldOut
 from fedbus.tools.analysis.replay.recorded import Objects, find_model, find_object, recorded_start
 from fedbus.tools.analysis.replay_evaluation import opened_held_out
 from fedbus.tools.analysis.result_table import ResultTable

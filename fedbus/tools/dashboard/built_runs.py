@@ -22,8 +22,8 @@ from fedbus.tools.dashboard.data_jobs import DataJobs, JobRequest, run_process
 from fedbus.tools.dashboard.run_control import RunControl
 from fedbus.tools.dashboard.site_form import SiteForm
 from fedbus.tools.dashboard.visitor_form import VisitorForm
-from fedbus.tools.run_control.run_commands import check_free, new_run_name
 from fedbus.tools.run_control.run_lookup import RunUnknownError
+from fedbus.tools.run_control.run_setup import check_free, new_run_name
 
 START_PROGRAM = "fedbus.tools.dashboard.start_worker"
 MAX_OPEN_JOBS = 8

@@ -22,9 +22,8 @@ from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.tools.dashboard.run_control import RunControl
 from fedbus.tools.dashboard.study_upload import StudyUpload
-from fedbus.tools.run_control.run_commands import begin_run, check_free
 from fedbus.tools.run_control.run_lookup import RunUnknownError, end_of
-from fedbus.tools.run_control.run_setup import Starter
+from fedbus.tools.run_control.run_setup import Starter, begin_run, check_free
 from fedbus.tools.run_control.run_sources import RunObjects
 from fedbus.tools.run_control.site_lookup import invited_names, site_states
 

@@ -39,17 +39,10 @@ from fedbus.tools.dashboard.settings_form import (
     read_form,
 )
 from fedbus.tools.run_control.from_run import check_held_back, check_on_server
-from fedbus.tools.run_control.run_commands import (
-    RunNameTakenError,
-    RunRefusedError,
-    begin_round,
-    begin_run,
-    cancel_run,
-    check_free,
-    new_run_name,
-)
+from fedbus.tools.run_control.run_commands import begin_round, cancel_run
 from fedbus.tools.run_control.run_lookup import CONNECT_S, find_run, is_deleted
 from fedbus.tools.run_control.run_models import find_models
+from fedbus.tools.run_control.run_setup import RunNameTakenError, RunRefusedError, begin_run, check_free, new_run_name
 from fedbus.tools.run_control.start_checks import check_start
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.status.liveness import Liveness

@@ -20,9 +20,8 @@ from fedbus.tools.dashboard.upload_listener import UploadListener
 from fedbus.tools.dashboard.visitor_form import VisitorForm
 from fedbus.tools.dashboard.worker_process import serve
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import begin_run
 from fedbus.tools.run_control.run_lookup import CONNECT_S
-from fedbus.tools.run_control.run_setup import Starter
+from fedbus.tools.run_control.run_setup import Starter, begin_run
 from fedbus.tools.run_control.site_start import adapted_to_sites
 from fedbus.tools.starting.preparer import RunPreparer
 

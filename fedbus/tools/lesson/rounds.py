@@ -28,7 +28,8 @@ from fedbus.tools.lesson.messages import Cheating
 from fedbus.tools.lesson.model_folder import ensure_lesson_artifacts
 from fedbus.tools.lesson.predictions import PhotoPredictor
 from fedbus.tools.lesson.recipe import ignored_users, run_config
-from fedbus.tools.run_control.run_commands import begin_run, cancel_run
+from fedbus.tools.run_control.run_commands import cancel_run
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.run_control.run_sources import StoredSources
 from fedbus.tools.run_control.stored_sources import put_artifacts
 

@@ -5,8 +5,6 @@ A run's own events say who started and cancelled it. They are copied to the trai
 
 from __future__ import annotations
 
-import os
-import pwd
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC
@@ -16,19 +14,12 @@ from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import stored_events
-from fedbus.bus.schemas.audit import KEPT_ENTRIES, MAX_PERSON, Action, AuditEntry
+from fedbus.bus.schemas.audit import KEPT_ENTRIES, Action, AuditEntry
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.bus.schemas.tokens import TokenRecord
 from fedbus.tools.run_control.public_tokens import check_new_token
 from fedbus.tools.run_control.removals import RemovalNote, note_removal
-
-
-def local_user() -> str:
-    """Return the operating system's name for the user of this process. Environment variables do not change it."""
-    try:
-        return pwd.getpwuid(os.getuid()).pw_name[:MAX_PERSON]
-    except KeyError:
-        return f"user {os.getuid()}"
+from fedbus.tools.run_control.run_commands import local_user
 
 
 async def store_token(bus: Bus, record: TokenRecord, by: str = "") -> None:

@@ -42,7 +42,7 @@ from fedbus.tools.run_control.resolving import STORED_OBJECTS, PreparedRun, reso
 from fedbus.tools.run_control.run_lookup import end_of
 from fedbus.tools.run_control.run_models import ModelUnknownError, RoundChoice, RunModels, find_models
 from fedbus.tools.run_control.run_sources import DataForModel, RunObjects, objects_of
-from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
+from fedbus.tools.run_control.site_lookup import SiteDirectory, summaries_for_plan, with_invited
 from fedbus.tools.run_control.site_restart import what_begins_anew
 from fedbus.visitors.settings import with_places
 
@@ -215,7 +215,7 @@ async def _with_new_plan(
     bus: EventBus, started: RunStarted, changes: Draft, note: Callable[[str], None]
 ) -> PreparedRun:
     """Return a study that takes only the sites and settings of the earlier one."""
-    from fedbus.tools.run_control.study_start import summaries_for_plan, with_plan
+    from fedbus.tools.run_control.study_start import with_plan
 
     run = resolve_and_check(changes, earlier=started.config)
     path = Path(str(changes.written(fields.PLAN_FILE)))

@@ -7,7 +7,9 @@ and simulations both begin here. ``begin_run`` adds the checks for an operator's
 from __future__ import annotations
 
 import hashlib
+import secrets
 from contextlib import suppress
+from datetime import datetime
 from typing import NamedTuple
 
 from pydantic import ValidationError
@@ -17,21 +19,28 @@ from fedbus.agents.core.rounds.kinds import learning_of
 from fedbus.agents.core.rounds.running_statistics import batch_norms_of
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_criterion, check_settings
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
-from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.events import ImagesLabelled, RoundStarted, RunFinished, RunStarted
 from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, SUGGESTED_KEY, TRAINABLE, ArtifactManifest
+from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import EventBus, get_large
+from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
 from fedbus.tools.run_control.attack_start import prepare_attack
 from fedbus.tools.run_control.head_start import with_first_head
 from fedbus.tools.run_control.public_tokens import check_new_run
+from fedbus.tools.run_control.run_commands import local_user, names_people
+from fedbus.tools.run_control.run_lookup import await_event, first_event, is_deleted
 from fedbus.tools.run_control.run_sources import AnySources, RunObjects, StoredSources
 from fedbus.tools.run_control.stored_sources import store_sources
+
+REFUSAL_S = 3.0
+"""Seconds to wait for a labeller to refuse a new run."""
 
 
 class Starter(NamedTuple):
@@ -206,3 +215,105 @@ async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) 
         "a fit cannot start from a trained model, because its result depends only on the rows",
         hint="start another run with `sources.model`",
     )
+
+
+class RunNameTakenError(FedbusError):
+    """A run with this name exists, or was deleted. Choose another `--name`, or omit it."""
+
+    code = "run_exists"
+
+
+class RunRefusedError(FedbusError):
+    """The labeller rejected the run immediately, for the reason in the message.
+
+    `OPENAI_API_KEY` and `FEDBUS_LABELS_FILE` must be set for the labeller's process. The run has failed; start another
+    one under a new name.
+    """
+
+    code = "run_refused"
+
+
+def new_run_name(prefix: str = "run") -> str:
+    """Return a unique name that sorts by time."""
+    return f"{prefix}-{datetime.now():%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
+
+
+async def begin_run(
+    bus: EventBus,
+    run: str,
+    config: RunConfig,
+    sources: AnySources | StoredSources,
+    *,
+    first_round: bool = False,
+    awaits_labeller: bool = True,
+    simulated: Simulated | None = None,
+    starter: Starter | None = None,
+) -> RunStarted:
+    """Store a run's data and model on the bus if they are not there yet, and publish the run's start.
+
+    Args:
+        first_round: start round 1 too.
+        awaits_labeller: wait up to ``REFUSAL_S`` seconds for the labeller's first labels or its refusal. Set it to
+            false if the caller labels the run itself.
+        simulated: how the run is simulated, if it is.
+        starter: who starts a run at sites. Default: the local user.
+
+    Raises:
+        RunNameTakenError: a run of this name exists.
+        RunRefusedError: the labeller has ended the run within ``REFUSAL_S`` seconds, because it cannot label it.
+        FedbusError: data or model are missing, damaged or do not match, or a setting is unknown.
+    """
+    await check_free(bus, run)
+    if not names_people(config, simulated):
+        starter = NOBODY
+    elif starter is None:
+        starter = Starter(local_user())
+    try:
+        started = await start_run(bus, run, config, sources, simulated, starter)
+    except ConflictingEventError:
+        # Another operator started a run of this name after the check.
+        await check_free(bus, run)
+        raise
+    # The provider "truth" takes the labels from the dataset, so it depends on no setting of the labeller.
+    # Sites label their photos themselves.
+    if awaits_labeller and config.labelling.provider != "truth" and not config.teaches_sites:
+        await _check_refusal(bus, run)
+    if first_round:
+        await bus.publish(RoundStarted(run=run, round=1))
+    return started
+
+
+async def _check_refusal(bus: EventBus, run: str) -> None:
+    """Wait until the labeller has labelled the first examples of a new run, or has ended the run.
+
+    Without either, return after ``REFUSAL_S`` seconds.
+
+    Only the labeller can check whether it has labels for the run, because its settings contain the API key or the file
+    of labels.
+
+    Raises:
+        RunRefusedError: the labeller has ended the run.
+    """
+    subjects = [events_of_type(event.TYPE, run) for event in (ImagesLabelled, RunFinished)]
+    first = await await_event(bus, subjects, within_s=REFUSAL_S)
+    if isinstance(first, RunFinished):
+        raise RunRefusedError(
+            f"run {run} {first.status}: {first.reason}", hint="fix this where the labeller runs, and start another run"
+        )
+
+
+async def check_free(bus: EventBus, run: str) -> None:
+    """Check that no event belongs to a run of this name.
+
+    Raises:
+        RunNameTakenError: a run of this name exists.
+    """
+    if await is_deleted(bus, run):
+        raise RunNameTakenError(
+            f"the name {run!r} belongs to a deleted run, and cannot be used again", hint="choose another --name"
+        )
+    if (item := await first_event(bus, run)) is not None:
+        raise RunNameTakenError(
+            f"the name {run!r} is taken: {item.event.data.TYPE} of {item.time:%Y-%m-%d %H:%M:%S} UTC",
+            hint="choose another --name, or leave it out",
+        )

@@ -15,9 +15,10 @@ from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
 from fedbus.agents.core.schemas.real_users import SiteState
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.client import Bus
-from fedbus.bus.interface import Objects
+from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.schemas.invitations import expired_sites, invited_sites
 from fedbus.data.wording import listed
 
@@ -156,3 +157,29 @@ def _why_refused(site: str, invitation: SiteState | None) -> str:
     if invitation.expired:
         return f"the invitation of the site {site!r} has expired"
     return f"the site {site!r} is revoked"
+
+
+async def summaries_for_plan(bus: EventBus, sites: Sequence[str], earlier: RunConfig | None = None) -> dict[str, bytes]:
+    """Return the summaries that these sites have sent. Raise WrongUsageError if one has a privacy budget."""
+    assert isinstance(bus, Bus | SiteDirectory)
+    states = [state for state in await site_states(bus) if state.site in sites]
+    _refuse_budgets(states, earlier)
+    return await sent_summaries(states, bus.objects)
+
+
+def _refuse_budgets(states: Sequence[SiteState], earlier: RunConfig | None) -> None:
+    with_budget = [state.site for state in states if state.budget]
+    others = [state.site for state in states if not state.budget]
+    if with_budget:
+        hint = "fit one model with differential privacy: `sources.model=linear` with `sources.like=schema.json`"
+        if earlier:
+            hint = f"without --from, {hint}"
+        if others and earlier and earlier.share_min_count:
+            hint += (
+                f", or start another plan with `sites={','.join(others)}` `sources.plan=FILE`. Do not repeat this one "
+                "with fewer sites: with its shared minimum, the difference would show the small cells of those left out"
+            )
+        elif others:
+            hint += f"; or leave these sites out: `sites={','.join(others)}`"
+        names = listed(with_budget, _SHOWN_SITES)
+        raise WrongUsageError(f"an analysis plan is exact, so the privacy budget of {names} forbids it", hint=hint)

@@ -21,9 +21,7 @@ from fedbus.agents.core.schemas.run_dataset import lines_of
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.fit_manifest import StudyManifest
 from fedbus.artifacts.manifest import MAX_NAME_LENGTH, TRAINABLE
-from fedbus.bus.client import Bus
-from fedbus.bus.interface import EventBus, Objects
-from fedbus.data.wording import listed
+from fedbus.bus.interface import Objects
 from fedbus.statistics.studies.expressions import ColumnValue, Groups, SiteIndex, nodes_of
 from fedbus.statistics.studies.fit import StudyFit
 from fedbus.statistics.studies.model import first_model, read_study
@@ -35,7 +33,7 @@ from fedbus.tools.run_control.fit_start import model_file
 from fedbus.tools.run_control.resolving import PreparedRun
 from fedbus.tools.run_control.run_sources import RunObjects, SiteSources, StoredSources, stored_dataset
 from fedbus.tools.run_control.site_budgets import base_model_of
-from fedbus.tools.run_control.site_lookup import SiteDirectory, sent_summaries, site_states
+from fedbus.tools.run_control.site_lookup import _refuse_budgets, sent_summaries
 from fedbus.tools.run_control.start_warnings import (
     ON_PLAN,
     as_findings,
@@ -45,34 +43,6 @@ from fedbus.tools.run_control.start_warnings import (
     warnings_on_plan,
     with_findings,
 )
-
-_SHOWN_SITES = 20
-
-
-async def summaries_for_plan(bus: EventBus, sites: Sequence[str], earlier: RunConfig | None = None) -> dict[str, bytes]:
-    """Return the summaries that these sites have sent. Raise WrongUsageError if one has a privacy budget."""
-    assert isinstance(bus, Bus | SiteDirectory)
-    states = [state for state in await site_states(bus) if state.site in sites]
-    _refuse_budgets(states, earlier)
-    return await sent_summaries(states, bus.objects)
-
-
-def _refuse_budgets(states: Sequence[SiteState], earlier: RunConfig | None) -> None:
-    with_budget = [state.site for state in states if state.budget]
-    others = [state.site for state in states if not state.budget]
-    if with_budget:
-        hint = "fit one model with differential privacy: `sources.model=linear` with `sources.like=schema.json`"
-        if earlier:
-            hint = f"without --from, {hint}"
-        if others and earlier and earlier.share_min_count:
-            hint += (
-                f", or start another plan with `sites={','.join(others)}` `sources.plan=FILE`. Do not repeat this one "
-                "with fewer sites: with its shared minimum, the difference would show the small cells of those left out"
-            )
-        elif others:
-            hint += f"; or leave these sites out: `sites={','.join(others)}`"
-        names = listed(with_budget, _SHOWN_SITES)
-        raise WrongUsageError(f"an analysis plan is exact, so the privacy budget of {names} forbids it", hint=hint)
 
 
 def with_plan(run: PreparedRun, path: Path, summaries: Mapping[str, bytes], note: Callable[[str], None]) -> PreparedRun:

@@ -35,8 +35,7 @@ from fedbus.bus.schemas.audit import AuditEntry
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.run_control.accountability import local_user
-from fedbus.tools.run_control.run_commands import RoundRefusedError, check_round
+from fedbus.tools.run_control.run_commands import RoundRefusedError, check_round, local_user
 from fedbus.tools.run_control.run_lookup import await_event, end_of, events_so_far, find_run
 from fedbus.tools.run_control.run_models import RoundChoice, find_models
 from fedbus.visitors.removal_words import parts_in

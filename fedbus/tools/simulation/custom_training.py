@@ -13,25 +13,12 @@ from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
-from fedbus.agents.core.schemas.run_config import LocalMethods, RunConfig
-from fedbus.bus.errors import FedbusError
 from fedbus.tools.own_code.child.task import UserTask, checked_result
 from fedbus.tools.own_code.child.tensors import split
 from fedbus.tools.own_code.child.wrong_result import WrongResult
 from fedbus.tools.simulation.learner import MAX_ENGINE_NAME, EngineLearner, RunData
 from fedbus.tools.simulation.round_data import RoundInputs, TrainedUpdate, Vector, checked_update
-
-
-class TrainingFunctionError(FedbusError):
-    """The function that trains users returned something else than the parameters, or asked for examples of a run that
-    was simulated with `own_data`.
-
-    Return a float32 array with as many values as the function gets, or a dict of its tensors. The error also names
-    settings that the function would not follow, such as `proximal`: apply the method in the function.
-    """
-
-    code = "training_function"
-
+from fedbus.tools.starting.code_settings import TrainingFunctionError
 
 _Parameters = Vector | Mapping[str, Any]
 TrainUser = Callable[[Vector, UserTask], _Parameters | tuple[_Parameters, Vector]]
@@ -41,24 +28,6 @@ It may return a second vector, which is the user's state: float32 of any length.
 ``UserTask.state``. Without a new state, the user keeps the previous one. Asynchronous and protected runs keep no
 states.
 """
-
-
-def check_function_settings(config: RunConfig) -> None:
-    """Refuse settings that change the local training, because fedbus cannot apply them inside the caller's function.
-
-    Raises:
-        TrainingFunctionError: a setting would have no effect.
-    """
-    training = config.training
-    ignored = [name for name in LocalMethods.model_fields if getattr(training, name)]
-    # Stragglers that are dropped need nothing from the function. Otherwise it would have to train fewer epochs.
-    if training.stragglers is not None and not training.stragglers.drop:
-        ignored.append("stragglers")
-    if ignored:
-        raise TrainingFunctionError(
-            f"a run with a training function cannot have the setting {ignored[0]}",
-            hint="apply the method in the function, and omit the setting",
-        )
 
 
 @lru_cache(maxsize=1024)

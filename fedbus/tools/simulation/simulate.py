@@ -32,7 +32,7 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.data.wording import Note
 from fedbus.tools.own_code.simulated import OwnCode
-from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.run_control.run_sources import AnySources, RunSources
 from fedbus.tools.simulation.arrivals import Arrivals, InOrder, VirtualTime
 from fedbus.tools.simulation.blocking import run_to_end
@@ -41,7 +41,7 @@ from fedbus.tools.simulation.cluster.connection import connect
 from fedbus.tools.simulation.cluster.executor import ClusterExecutor
 from fedbus.tools.simulation.code_learner import SimulatedCodeLearner
 from fedbus.tools.simulation.copied_sources import CopiedSources
-from fedbus.tools.simulation.custom_training import CustomLearner, TrainUser, check_function_settings
+from fedbus.tools.simulation.custom_training import CustomLearner, TrainUser
 from fedbus.tools.simulation.dataless_users import start_population
 from fedbus.tools.simulation.devices import SimulatedFleet
 from fedbus.tools.simulation.devices_by_name import open_fleet, with_files
@@ -57,6 +57,7 @@ from fedbus.tools.simulation.run import Restart, SimulatedRun
 from fedbus.tools.simulation.time_shares import TimeShares
 from fedbus.tools.simulation.update_size import check_update_size
 from fedbus.tools.simulation.workers import Elastic
+from fedbus.tools.starting.code_settings import check_function_settings
 
 PHONES = "phones,dropout=0"
 """Devices of a run that needs virtual time, if none are given. They decide which updates count."""

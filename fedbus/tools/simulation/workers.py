@@ -16,11 +16,11 @@ from collections.abc import Iterator, Sequence
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.bus.process.garbage import keep_freed_memory
-from fedbus.tools.simulation.custom_training import TrainingFunctionError
 from fedbus.tools.simulation.learner import SimulatedLearner
 from fedbus.tools.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate
 from fedbus.tools.simulation.time_shares import Stopwatch, TimeShares
 from fedbus.tools.simulation.worker_pool import EvaluationJob, NotCopiedError, WorkerPool
+from fedbus.tools.starting.code_settings import TrainingFunctionError
 
 log = logging.getLogger(__name__)
 

@@ -29,7 +29,7 @@ from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.fit_result import result_in
 from fedbus.tools.analysis.model_export import possible_formats, replacing_export, write_model_files
 from fedbus.tools.analysis.paper.document import Paper
-from fedbus.tools.analysis.paper.files import paper_files
+from fedbus.tools.analysis.paper_files import paper_files
 from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
 from fedbus.tools.analysis.report.write import html_file, replace_report
 from fedbus.tools.analysis.run_model import RunModel, fetched_model

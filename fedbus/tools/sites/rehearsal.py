@@ -32,7 +32,7 @@ from fedbus.bus.schemas.buckets import SITE_RESULTS
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import one_line
-from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.run_control.run_sources import SiteSources
 from fedbus.tools.simulation.arrivals import InOrder
 from fedbus.tools.simulation.blocking import run_to_end

@@ -17,8 +17,13 @@ from fedbus.bus.schemas.values import MAX_USERS
 from fedbus.tools.own_code.simulated import OwnCode
 from fedbus.tools.own_code.source import GUIDE, read_source, with_imports
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.simulation.custom_training import check_function_settings
-from fedbus.tools.starting.code_settings import code_of, has_own_model, python_of, with_code_settings
+from fedbus.tools.starting.code_settings import (
+    check_function_settings,
+    code_of,
+    has_own_model,
+    python_of,
+    with_code_settings,
+)
 from fedbus.tools.starting.raw_sources import is_raw
 from fedbus.tools.starting.request import RunRequest
 

@@ -10,9 +10,10 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.run_config import LEARNING_RATE
+from fedbus.agents.core.schemas.run_config import LEARNING_RATE, LocalMethods, RunConfig
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.bus.errors import FedbusError
 from fedbus.tools.own_code.app_check import check_app
 from fedbus.tools.own_code.server_app import read_server
 from fedbus.tools.own_code.source import FLOWER, Source
@@ -79,3 +80,32 @@ def _as_server_app(request: RunRequest, source: Source) -> Iterator[Draft]:
 def has_own_model(request: RunRequest) -> bool:
     """Return whether the code brings the model, in a request that ``with_code_settings`` has returned."""
     return request.draft.get(fields.TASK_TYPE) == OWN_CODE
+
+
+class TrainingFunctionError(FedbusError):
+    """The function that trains users returned something else than the parameters, or asked for examples of a run that
+    was simulated with `own_data`.
+
+    Return a float32 array with as many values as the function gets, or a dict of its tensors. The error also names
+    settings that the function would not follow, such as `proximal`: apply the method in the function.
+    """
+
+    code = "training_function"
+
+
+def check_function_settings(config: RunConfig) -> None:
+    """Refuse settings that change the local training, because fedbus cannot apply them inside the caller's function.
+
+    Raises:
+        TrainingFunctionError: a setting would have no effect.
+    """
+    training = config.training
+    ignored = [name for name in LocalMethods.model_fields if getattr(training, name)]
+    # Stragglers that are dropped need nothing from the function. Otherwise it would have to train fewer epochs.
+    if training.stragglers is not None and not training.stragglers.drop:
+        ignored.append("stragglers")
+    if ignored:
+        raise TrainingFunctionError(
+            f"a run with a training function cannot have the setting {ignored[0]}",
+            hint="apply the method in the function, and omit the setting",
+        )

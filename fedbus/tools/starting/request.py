@@ -13,7 +13,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 from fedbus.tools.run_control.parsing import parse_draft
 from fedbus.tools.run_control.run_file import read_toml
-from fedbus.tools.run_control.site_lookup import SiteDirectory, with_invited
+from fedbus.tools.run_control.site_lookup import SiteDirectory, summaries_for_plan, with_invited
 
 
 @dataclass(frozen=True)
@@ -92,7 +92,5 @@ class RunRequest:
         request = replace(self, draft=draft, knows_sites=draft.is_on(fields.SITES), is_live=True)
         if not (request.knows_sites and draft.is_on(fields.PLAN_FILE)):
             return request
-        from fedbus.tools.run_control.study_start import summaries_for_plan
-
         sites = draft.get(fields.SITES)
         return replace(request, summaries=await summaries_for_plan(bus, sites or ()))

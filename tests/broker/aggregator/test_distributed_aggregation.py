@@ -13,7 +13,7 @@ from fedbus.agents.runtime.crash_points import AGGREGATOR, SHARING_POINTS
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.verify import verify_run
 from fedbus.tools.run_control.run_setup import start_run
 from tests import warm_python

@@ -50,8 +50,9 @@ from fedbus.tools.run_control import undo
 from fedbus.tools.run_control.accountability import read_audit_trail
 from fedbus.tools.run_control.from_run import successor_of
 from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_commands import RoundRefusedError, begin_run, cancel_run
+from fedbus.tools.run_control.run_commands import RoundRefusedError, cancel_run
 from fedbus.tools.run_control.run_models import find_models
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.run_control.undo import go_back, removable_visitors, take_out
 from fedbus.tools.views.run import RunView
 from tests.broker.commands import run_command

@@ -25,8 +25,8 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import GC
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.analysis.replay import replay_run
 from fedbus.tools.analysis.replay.recorded import recorded_start
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf, aggregate_again
 from fedbus.tools.cli.main import app

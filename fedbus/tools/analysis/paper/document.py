@@ -21,7 +21,6 @@ from fedbus.tools.analysis.paper.entries import finished, sentences, tally
 from fedbus.tools.analysis.paper.markup import Markup, element
 from fedbus.tools.analysis.paper.models import model_table
 from fedbus.tools.analysis.paper.names import with_readable_names
-from fedbus.tools.views.run import RunView
 
 _TOPICS = (("flow", "baseline", "curves"), ("model",), ("site_effects",), ("validation", "calibration"))
 """The kinds of results in each paragraph of the methods. The first begins with the run itself."""
@@ -69,13 +68,6 @@ class Paper:
             front += [element("h2", "Methods"), *(element("p", paragraph) for paragraph in methods)]
         cards = map(block_html, [*self.blocks, plan_table(study)])
         return element("article", element("section", *front), *cards, class_="fedbus-paper")
-
-
-def paper_of(view: RunView) -> Paper | None:
-    """Return the paper of a study whose result the view has, and None for any other run."""
-    if view.study_result is None or view.started is None:
-        return None
-    return Paper(view.study_result, view.run, is_rehearsal=view.started.simulated is not None)
 
 
 def methods_of(study: StudyResult) -> list[str]:

@@ -27,8 +27,8 @@ from fedbus.tools.cli.demo.demo_outputs import check_demo_outputs
 from fedbus.tools.cli.demo.earlier_data import EarlierData
 from fedbus.tools.cli.shared.console import console, print_notice
 from fedbus.tools.run_control.manifest_cache import manifest_in
-from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_lookup import DATA_FOLDER, RECORDING
+from fedbus.tools.run_control.run_setup import new_run_name
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.starting.given_classes import given_classes
 from fedbus.tools.system import AGENTS

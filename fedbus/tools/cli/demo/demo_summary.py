@@ -10,10 +10,10 @@ from fedbus.artifacts.exported.pretrained import CARD
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.wording import number_of
 from fedbus.tools.analysis.model_export import INFERENCE
-from fedbus.tools.analysis.report import RunReport, privacy_in_words
 from fedbus.tools.analysis.report.agreement_text import agreement_in_words
+from fedbus.tools.analysis.report.content import RunReport
 from fedbus.tools.analysis.report.rounds_text import duration
-from fedbus.tools.analysis.report.text import choice_line, left_out_line
+from fedbus.tools.analysis.report.text import choice_line, left_out_line, privacy_in_words
 from fedbus.tools.analysis.saved_report import SavedReport
 from fedbus.tools.cli.results.report import baseline_line, classes_line, timing_in_words
 from fedbus.tools.cli.watching.run_phrases import noun_of

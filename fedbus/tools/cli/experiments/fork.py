@@ -35,8 +35,8 @@ from fedbus.tools.cli.watching.stall_diagnosis import report_if_not_started
 from fedbus.tools.run_control.bundled_objects import examples_and_model
 from fedbus.tools.run_control.forking import Fork, fork_of, put_fork_sources
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import begin_run, new_run_name
 from fedbus.tools.run_control.run_models import RoundChoice
+from fedbus.tools.run_control.run_setup import begin_run, new_run_name
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.tools.simulation.simulate import SimulationOptions

@@ -48,9 +48,9 @@ from fedbus.tools.cli.shared.run_source import opened_run, recording_path
 from fedbus.tools.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.tools.run_control.from_run import check_on_server
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import new_run_name
 from fedbus.tools.run_control.run_lookup import RECORDING
 from fedbus.tools.run_control.run_models import RoundChoice
+from fedbus.tools.run_control.run_setup import new_run_name
 from fedbus.tools.run_control.run_sources import DataForModel, RunSources, SiteSources
 from fedbus.tools.run_control.start_notices import start_notices
 from fedbus.tools.simulation.copied_sources import CopiedSources, copy_sources

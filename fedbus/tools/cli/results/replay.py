@@ -21,8 +21,9 @@ from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.bus.recording.migration import FORMAT
-from fedbus.tools.analysis.replay import ROLES, Replay, Role, replay_run
+from fedbus.tools.analysis.replay.outcome import ROLES, Replay, Role
 from fedbus.tools.analysis.replay.recorded import first_start, recorded_start
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.tools.analysis.what_if import OtherAggregation
 from fedbus.tools.cli.results.replay_what_if import EACH, print_what_if

@@ -18,22 +18,16 @@ from fedbus.data.wording import number_of, one_line
 from fedbus.statistics.studies.results import StudyResult
 from fedbus.tools.analysis.fit_tables import effects_table, title_with_rows
 from fedbus.tools.analysis.paper.terminal import study_summary
-from fedbus.tools.analysis.report import (
-    RunReport,
-    baseline_in_words,
-    cost_in_words,
-    means_in_words,
-    privacy_in_words,
-    rare_classes_summary,
-    results_in_words,
-    sides_in_a_line,
-    summary_table,
-    users_caption,
-    users_table,
-)
 from fedbus.tools.analysis.report.agreement_text import agreement_in_words
 from fedbus.tools.analysis.report.build import class_reports
+from fedbus.tools.analysis.report.class_changes import sides_in_a_line
+from fedbus.tools.analysis.report.class_text import baseline_in_words
+from fedbus.tools.analysis.report.content import RunReport
+from fedbus.tools.analysis.report.rare_classes import rare_classes_summary
 from fedbus.tools.analysis.report.real_text import absences, sites_table
+from fedbus.tools.analysis.report.rounds_text import summary_table
+from fedbus.tools.analysis.report.text import cost_in_words, means_in_words, privacy_in_words, results_in_words
+from fedbus.tools.analysis.report.user_text import users_caption, users_table
 from fedbus.tools.analysis.saved_report import SavedReport, save_report
 from fedbus.tools.analysis.terminal_tables import ruled_table
 from fedbus.tools.cli.shared.async_commands import asynchronous

@@ -17,7 +17,8 @@ from fedbus.agents.core.views.contents import RunContents, contents_of
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.process.outputs import Output
 from fedbus.tools.analysis.fit_result import refuse_study
-from fedbus.tools.analysis.report import build_report, lowest_users_table, users_caption, users_table
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.user_text import lowest_users_table, users_caption, users_table
 from fedbus.tools.analysis.result_table import as_csv
 from fedbus.tools.analysis.tables import results_table, table_of
 from fedbus.tools.cli.results.report import print_sites

@@ -33,9 +33,10 @@ from fedbus.tools.cli.watching.run_phrases import steps_after_a_round
 from fedbus.tools.cli.watching.stall_diagnosis import report_if_not_started
 from fedbus.tools.run_control.from_run import Successor
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import begin_round, begin_run, check_free, new_run_name, round_to_request
+from fedbus.tools.run_control.run_commands import begin_round, round_to_request
 from fedbus.tools.run_control.run_lookup import end_of, find_run
 from fedbus.tools.run_control.run_models import RoundChoice
+from fedbus.tools.run_control.run_setup import begin_run, check_free, new_run_name
 from fedbus.tools.run_control.site_restart import how_to_go_on
 from fedbus.tools.run_control.site_start import adapted_to_sites
 from fedbus.tools.run_control.start_notices import start_notices

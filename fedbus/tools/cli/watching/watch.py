@@ -25,7 +25,8 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.analysis.report import build_report, read_details
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.details import read_details
 from fedbus.tools.cli.results.report import (
     doubts_before_result,
     print_estimates,

@@ -14,8 +14,7 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import marks_for
 from fedbus.agents.core.views.metric import MetricColumns, epsilon_text
 from fedbus.data.wording import number_of
-from fedbus.tools.analysis.report import build_report
-from fedbus.tools.analysis.report.build import round_report
+from fedbus.tools.analysis.report.build import build_report, round_report
 from fedbus.tools.analysis.report.real_text import absences, pooled_table, sites_table
 from fedbus.tools.analysis.report.visitor_text import MAX_ROUNDS, visitor_rounds
 from fedbus.tools.analysis.text_tables import TextTable

@@ -24,7 +24,8 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.tools.run_control.run_commands import RunNameTakenError, begin_run, cancel_run
+from fedbus.tools.run_control.run_commands import cancel_run
+from fedbus.tools.run_control.run_setup import RunNameTakenError, begin_run
 from fedbus.tools.run_control.run_sources import RunObjects, RunSources
 from tests.support.small_data import sources
 from tests.unit.agents.labeller.label_server import label_server

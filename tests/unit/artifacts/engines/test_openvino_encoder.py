@@ -21,7 +21,8 @@ from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.image_format import ImageFormat
-from fedbus.tools.analysis.replay import Difference, replay_run
+from fedbus.tools.analysis.replay.outcome import Difference
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.replay_evaluation import recorded_held_out
 from fedbus.tools.run_control.run_sources import RunSources
 from fedbus.tools.simulation.blocking import run_to_end

@@ -10,11 +10,11 @@ import pytest
 from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.process.receipts import RECEIPT
 from fedbus.tools.analysis.estimate_text import Interval, interval_text
-from fedbus.tools.analysis.paper.document import Paper, methods_of, paper_of
+from fedbus.tools.analysis.paper.document import Paper, methods_of
 from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
 from fedbus.tools.analysis.paper.figures.panel import TALLEST, WIDE
-from fedbus.tools.analysis.paper.files import paper_files
 from fedbus.tools.analysis.paper.models import contrast_text
+from fedbus.tools.analysis.paper_files import paper_files, paper_of
 from fedbus.tools.analysis.report.write import replace_report
 from fedbus.tools.cli.results.report import print_study
 from tests.support.papers import awkward_study

@@ -7,7 +7,9 @@ import json
 import pytest
 
 from fedbus.agents.core.schemas.events import RunFinished
-from fedbus.tools.analysis.report import build_report, privacy_in_words, summary_table
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.rounds_text import summary_table
+from fedbus.tools.analysis.report.text import privacy_in_words
 from fedbus.tools.analysis.tables import TABLES, round_rows, table_of
 from fedbus.tools.cli.watching.waiting_lines import waiting_line
 from fedbus.tools.exports.tracked_values import round_metrics

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.run_model import fetched_model
 from fedbus.tools.analysis.summary_recording import record_run
 from fedbus.tools.analysis.verify import verify_recording

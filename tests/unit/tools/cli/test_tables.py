@@ -11,7 +11,8 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.tools.analysis.model_comparison import compare
-from fedbus.tools.analysis.report import build_report, summary_table
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.rounds_text import summary_table
 from fedbus.tools.cli.results.evaluate import comparison_table
 from fedbus.tools.cli.server.doctor import CheckResult, lines_about
 from fedbus.tools.cli.shared.console import PlainConsole

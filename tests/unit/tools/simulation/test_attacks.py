@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.events import ImagesLabelled, TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.data.user_dataset import decode_examples
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.tables import table_of
 from fedbus.tools.run_control.run_setup import start_run
 from fedbus.tools.run_control.run_sources import objects_of

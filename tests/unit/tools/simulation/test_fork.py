@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import default_decay
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.users import measure_users
 from fedbus.tools.run_control.forking import fork_of, put_fork_sources
 from fedbus.tools.run_control.from_run import successor_of

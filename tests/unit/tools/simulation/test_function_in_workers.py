@@ -15,9 +15,9 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
-from fedbus.tools.simulation.custom_training import TrainingFunctionError
 from fedbus.tools.simulation.pickling import copy_of
 from fedbus.tools.simulation.processes import WorkerFailedError
+from fedbus.tools.starting.code_settings import TrainingFunctionError
 from tests.unit.tools.simulation.test_simulate import events_of, shifted, simulated, small
 
 SCRIPT = """

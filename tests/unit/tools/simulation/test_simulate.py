@@ -25,11 +25,10 @@ from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, QuorumSpec, RunConfig, StragglerSpec
 from fedbus.artifacts.errors import ManifestError
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.tables import round_rows
 from fedbus.tools.run_control.data_checks import DataMismatchError
 from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.simulation.custom_training import TrainingFunctionError
 from fedbus.tools.simulation.devices import FleetSpec, SimulatedFleet
 from fedbus.tools.simulation.learner import EngineLearner
 from fedbus.tools.simulation.round_data import Vector
@@ -40,6 +39,7 @@ from fedbus.tools.simulation.simulate import (
     reason_for_predictions,
     simulate,
 )
+from fedbus.tools.starting.code_settings import TrainingFunctionError
 from fedbus.tools.views.run import RunView
 from tests.support.builders import config as run_config
 from tests.support.small_data import sources

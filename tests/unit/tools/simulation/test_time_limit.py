@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.simulation.devices import FleetSpec, SimulatedFleet
 from fedbus.tools.simulation.simulate import SimulationOptions, simulate
 from tests.support.builders import config as run_config

@@ -23,7 +23,7 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.run_settings import request_of
 from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_commands import begin_run
+from fedbus.tools.run_control.run_setup import begin_run
 from fedbus.tools.run_control.run_toml import as_toml
 from fedbus.tools.run_control.site_lookup import with_sites
 from fedbus.tools.starting.preparer import RunPreparer

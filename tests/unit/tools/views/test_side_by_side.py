@@ -9,8 +9,8 @@ from fedbus.agents.core.views.status import RunSummary
 from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.results import report_of
-from fedbus.tools.analysis.report import summary_table
 from fedbus.tools.analysis.report.real_text import absences, pooled_table, sites_table
+from fedbus.tools.analysis.report.rounds_text import summary_table
 from fedbus.tools.analysis.tables import round_rows, table_of
 from fedbus.tools.cli.watching.event_lines import log_line
 from fedbus.tools.exports.tracked_values import round_metrics

@@ -35,9 +35,10 @@ from fedbus.agents.core.strategies.strategy import Vector
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
-from fedbus.tools.analysis.replay import replay_run
-from fedbus.tools.analysis.report import build_report, results_in_words
+from fedbus.tools.analysis.replay.replay import replay_run
+from fedbus.tools.analysis.report.build import build_report
 from fedbus.tools.analysis.report.rounds_text import model_rows
+from fedbus.tools.analysis.report.text import results_in_words
 from fedbus.tools.views.run import RunView
 from tests.support.builders import BASE, RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.support.small_data import few_held_out

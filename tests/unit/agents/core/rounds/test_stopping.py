@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.schemas.envelope import Stored, new_event
-from fedbus.tools.analysis.replay import replay_run
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.simulation.run import Restart
 from fedbus.tools.status.needs import awaited
 from fedbus.tools.views.run import RunView

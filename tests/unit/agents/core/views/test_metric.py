@@ -10,7 +10,8 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.metric import list_heading
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.results import report_of
-from fedbus.tools.analysis.report import build_report, summary_table
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.rounds_text import summary_table
 from fedbus.tools.analysis.tables import round_rows, table_of
 from fedbus.tools.cli.shared.listed_runs import ListedRun, result_note, update_summaries
 from fedbus.tools.cli.watching.event_lines import log_line

@@ -31,7 +31,8 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.strategies.registry import StrategyNotAllowedError, UnknownStrategyError
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.analysis.replay import Replay, replay_run
+from fedbus.tools.analysis.replay.outcome import Replay
+from fedbus.tools.analysis.replay.replay import replay_run
 from fedbus.tools.analysis.replay.rounds import AggregatorReplay
 from tests.support.builders import (
     ANY_REF,

@@ -16,19 +16,13 @@ from fedbus.agents.core.views.metric import criterion_text
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.data.labeller_score import LabellerScore
 from fedbus.tools.analysis.model_comparison import compare
-from fedbus.tools.analysis.report import (
-    build_report,
-    cost_in_words,
-    lowest_users_table,
-    rare_classes_summary,
-    results_in_words,
-    summary_table,
-    users_caption,
-    users_table,
-)
+from fedbus.tools.analysis.report.build import build_report
 from fedbus.tools.analysis.report.content import LabelsReport
 from fedbus.tools.analysis.report.label_text import labels_in_a_line
-from fedbus.tools.analysis.report.rounds_text import duration
+from fedbus.tools.analysis.report.rare_classes import rare_classes_summary
+from fedbus.tools.analysis.report.rounds_text import duration, summary_table
+from fedbus.tools.analysis.report.text import cost_in_words, results_in_words
+from fedbus.tools.analysis.report.user_text import lowest_users_table, users_caption, users_table
 from fedbus.tools.analysis.tables import round_rows, table_of
 from fedbus.tools.cli.results.evaluate import rare_tables
 from fedbus.tools.cli.shared.console import PlainConsole

@@ -12,9 +12,10 @@ from rich.console import Console
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, UpdateRejected, UpdateSubmitted
-from fedbus.tools.analysis.report import RunReport, build_report, results_in_words, summary_table
-from fedbus.tools.analysis.report.build import NoSuchRunError, round_report
-from fedbus.tools.analysis.report.text import best_in_words
+from fedbus.tools.analysis.report.build import NoSuchRunError, build_report, round_report
+from fedbus.tools.analysis.report.content import RunReport
+from fedbus.tools.analysis.report.rounds_text import summary_table
+from fedbus.tools.analysis.report.text import best_in_words, results_in_words
 from fedbus.tools.analysis.report.write import json_file, render_html, replace_report
 from fedbus.tools.views.run import RunView
 from tests.support.builders import RUN, Stream, assigned, config, planned, run_started, submitted

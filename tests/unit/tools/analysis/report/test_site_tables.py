@@ -5,7 +5,7 @@ import pytest
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Score
-from fedbus.tools.analysis.report import build_report
+from fedbus.tools.analysis.report.build import build_report
 from fedbus.tools.analysis.report.real_text import absences, fitting_sites_table, pooled_table, real_users_table
 from fedbus.tools.analysis.tables import table_of
 from tests.support.builders import RUN

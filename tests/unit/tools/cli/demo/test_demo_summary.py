@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.tools.analysis.report import build_report
+from fedbus.tools.analysis.report.build import build_report
 from fedbus.tools.analysis.saved_report import SavedReport
 from fedbus.tools.cli.demo.demo_summary import closing_lines
 from tests.vectors.run_views import with_labeller

@@ -9,8 +9,10 @@ import pytest
 from fedbus.agents.core.schemas.events import RunFinished
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.views.status import RunSummary
-from fedbus.tools.analysis.report import build_report, results_in_words, summary_table
 from fedbus.tools.analysis.report.agreement_text import agreement_in_words
+from fedbus.tools.analysis.report.build import build_report
+from fedbus.tools.analysis.report.rounds_text import summary_table
+from fedbus.tools.analysis.report.text import results_in_words
 from fedbus.tools.cli.shared.console import PlainConsole
 from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
 from fedbus.tools.cli.watching.watch_view import RunPicture

@@ -9,6 +9,7 @@ from fedbus.tools.analysis.paper.entries import sentences
 from fedbus.tools.analysis.paper.figures.panel import WIDE, svg_file
 from fedbus.tools.analysis.report.write import REPORT_HTML
 from fedbus.tools.analysis.result_table import as_csv
+from fedbus.tools.views.run import RunView
 
 
 def paper_files(paper: Paper) -> dict[str, bytes]:
@@ -24,3 +25,10 @@ def paper_files(paper: Paper) -> dict[str, bytes]:
         texts[f"figure-{number}.svg"] = svg_file(figure.title, caption, figure.draw(WIDE))
     texts[REPORT_HTML] = paper.page()
     return {name: text.encode() for name, text in texts.items()}
+
+
+def paper_of(view: RunView) -> Paper | None:
+    """Return the paper of a study whose result the view has, and None for any other run."""
+    if view.study_result is None or view.started is None:
+        return None
+    return Paper(view.study_result, view.run, is_rehearsal=view.started.simulated is not None)
