@@ -62,7 +62,7 @@ LABEL org.opencontainers.image.title="fedbus" \
 USER fedbus
 WORKDIR /var/lib/fedbus
 ENTRYPOINT ["python", "-m"]
-CMD ["fedbus.tools.cli", "--help"]
+CMD ["fedbus.cli", "--help"]
 
 FROM fedbus AS browser
 USER root

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Begins `make scenario`: refuses mistyped words, and installs enough for fedbus/tools/scenario, which does the rest.
+# Begins `make scenario`: refuses mistyped words, and installs enough for fedbus/scenario, which does the rest.
 # TYPED_VARIABLES has the names of the variables on make's command line, and TYPED_GOALS its other words.
 set -euf
 
@@ -28,4 +28,4 @@ sh .ci/needs.sh demo "${ARGS:-}"
 # MAKEFLAGS would pass the variables on, and a further make would expand them.
 export MAKEFLAGS= MAKE="${MAKE:-make}"
 "$MAKE" --silent .venv/installed
-exec .venv/bin/python -m fedbus.tools.scenario
+exec .venv/bin/python -m fedbus.scenario

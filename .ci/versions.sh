@@ -11,8 +11,8 @@ cd "$(dirname "$0")/.."
 # These tests use nearly each dependency, and the private parts of nats-py, uvicorn, websockets and typer.
 [ $# -gt 0 ] || set -- \
     tests/commands/test_simulate.py::test_a_simulation_and_a_live_run_end_with_the_same_model \
-    tests/unit/tools/cli/shared/test_options.py::test_the_help_names_every_command \
-    tests/unit/tools/cli/shared/test_options.py::test_a_wrong_argument_gets_a_clear_line_and_a_hint \
+    tests/unit/cli/shared/test_options.py::test_the_help_names_every_command \
+    tests/unit/cli/shared/test_options.py::test_a_wrong_argument_gets_a_clear_line_and_a_hint \
     tests/replay/test_replay.py::test_fedbus_replay_ends_with_the_recorded_models_digest \
     tests/broker/bus/test_server_check.py \
     tests/broker/gateway/test_http.py::test_health_and_metrics \
@@ -21,7 +21,7 @@ cd "$(dirname "$0")/.."
     tests/broker/gateway/test_tls_bounds.py \
     tests/unit/agents/core/privacy/test_protected_rounds.py \
     tests/unit/agents/labeller/test_openai_answers.py \
-    tests/unit/tools/analysis/test_confusion_plot.py \
+    tests/unit/reports/test_confusion_plot.py \
     tests/unit/data/tables/test_formats.py \
     tests/unit/data/images/test_duplicates.py \
     tests/unit/data/test_image_files.py::test_photos_of_phones_are_read \

@@ -4,11 +4,11 @@ These are the events of one round in their order. Each entry names the publisher
 event. Start there to follow a round through the code. ``fedbus.agents.core.schemas.events`` describes all events.
 
 1.  ``run.started``: an operator creates a run.
-    ``fedbus.tools.run_control.run_setup.start_run``
+    ``fedbus.starting.begin.start_run``
 2.  ``images.labelled``: the labeller has labelled one user's examples. Each run has one such event per user.
     ``fedbus.agents.labeller.service.Labeller.handle``
 3.  ``round.started``: an operator requests the first round, and the dispatcher each further one.
-    ``fedbus.tools.run_control.run_commands.begin_round``, ``fedbus.agents.core.rounds.run_state.RunState.decide``
+    ``fedbus.runs.steering.begin_round``, ``fedbus.agents.core.rounds.run_state.RunState.decide``
 4.  ``round.planned``: the dispatcher selects users, and sets the quorum and the deadline.
     ``fedbus.agents.core.rounds.run_state.RunState._open_round``
 5.  ``task.assigned``: the dispatcher creates a training task for each selected user.

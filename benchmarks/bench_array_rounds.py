@@ -34,7 +34,7 @@ from fedbus.agents.core.schemas.events import ModelPublished, TaskAssigned
 from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.artifacts.engines.many_users import ManyUsersEngine
 from fedbus.artifacts.manifest import STEP, load_manifest
-from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
+from fedbus.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from tests.support.resolving import resolve_settings
 
 

@@ -23,9 +23,9 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.system.local_system import System, running_system
+from fedbus.requests.sources import RunSources
+from fedbus.starting.begin import start_run
+from fedbus.system.local_system import System, running_system
 from tests.support.resolving import resolve_settings
 
 LIVES = (None, 2.0, 1.0, 0.75, 0.5)

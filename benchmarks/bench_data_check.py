@@ -18,7 +18,7 @@ from benchmarks.common import report
 from fedbus.data.checks.check import check_examples
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, remove_dataset
 from fedbus.data.preparing.options import Preparation
-from fedbus.tools.run_control import data_preparation
+from fedbus.preparing.datasets import from_files as data_preparation
 
 REPEATS = 5
 

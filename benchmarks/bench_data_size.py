@@ -31,7 +31,7 @@ LEAST = 10
 def table(size: int, folder: Path) -> Callable[[], object]:
     """Write a table with numbers, words, dates and missing values. Return the function that prepares it."""
     from fedbus.data.preparing.options import Preparation
-    from fedbus.tools.run_control.data_preparation import prepare_data
+    from fedbus.preparing.datasets.from_files import prepare_data
 
     draw = np.random.default_rng(0)
     numbers = draw.normal(50, 20, (size, 7)).round(2).astype(str)
@@ -49,7 +49,7 @@ def images(size: int, folder: Path) -> Callable[[], object]:
     from PIL import Image
 
     from fedbus.data.preparing.options import Preparation
-    from fedbus.tools.run_control.data_preparation import prepare_data
+    from fedbus.preparing.datasets.from_files import prepare_data
 
     draw = np.random.default_rng(0)
     for name in ("cat", "dog"):

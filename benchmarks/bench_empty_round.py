@@ -23,7 +23,7 @@ from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import OPERATOR
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.run import RunView
 
 
 async def broker_alone(events: Sequence[Stored], rounds: int) -> float:

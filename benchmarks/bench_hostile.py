@@ -36,7 +36,7 @@ from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import partition
-from fedbus.tools.run_control.run_data import user_name
+from fedbus.preparing.checks.run_data import user_name
 
 REF = Ref(name="sha256-" + "0" * 64, size=0, sha256="0" * 64)
 """Reference to no object, for required fields that have no effect here."""

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from PIL import Image
 
-from fedbus.tools.review.label_list import LabelList
+from fedbus.labels.label_list import LabelList
 from tests.support.label_lists import listed, random_photos, random_pixels
 
 BYTES = 60_000_000
@@ -29,7 +29,7 @@ PHOTOS = 20
 FEDBUS = (sys.executable, "-m", "fedbus")
 READ_LISTS = """
 from fedbus.bus.errors import FedbusError
-from fedbus.tools.review.known_photos import KnownPhotos
+from fedbus.labels.known_photos import KnownPhotos
 try:
     KnownPhotos("shop", [], 0, print).read_lists(("apple", "pear", "leek"), print)
 except FedbusError as error:
@@ -38,8 +38,8 @@ except FedbusError as error:
 """What a run with a labeller does with the lists in its folder."""
 UPLOAD = """
 from pathlib import Path
-from fedbus.tools.dashboard.data_jobs import JobRequest
-from fedbus.tools.dashboard.data_worker import prepare
+from fedbus.dashboard.data_jobs import JobRequest
+from fedbus.dashboard.data_worker import prepare
 prepare(JobRequest(folder=Path.cwd(), name="upload", options={}), lambda *report, **details: None)
 print("prepared")
 """

@@ -35,10 +35,10 @@ from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import STEP, TRAINABLE, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.data.images.decoding import read_image
-from fedbus.tools.lesson.classroom import QUORUM
-from fedbus.tools.lesson.messages import FEWEST_THINGS, WANTED_PHOTOS, Cheating
-from fedbus.tools.lesson.model_folder import default_folder, ensure_lesson_artifacts, prepare
-from fedbus.tools.lesson.recipe import LOUDNESS, run_config, saboteurs_among
+from fedbus.lesson.classroom import QUORUM
+from fedbus.lesson.messages import FEWEST_THINGS, WANTED_PHOTOS, Cheating
+from fedbus.lesson.model_folder import default_folder, ensure_lesson_artifacts, prepare
+from fedbus.lesson.recipe import LOUDNESS, run_config, saboteurs_among
 
 Floats = NDArray[np.float32]
 TRAINING_PHONES = range(30)

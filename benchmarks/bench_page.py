@@ -21,8 +21,8 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
-from fedbus.tools.dashboard.routes import with_dashboard
-from fedbus.tools.system.chromium import find_chromium
+from fedbus.dashboard.routes import with_dashboard
+from fedbus.system.chromium import find_chromium
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.support.builders import RUN
 

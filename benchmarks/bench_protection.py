@@ -33,11 +33,11 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_clients import client_commands
-from fedbus.tools.system.local_system import running_system
+from fedbus.requests.sources import RunSources
+from fedbus.starting.begin import start_run
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.local_clients import client_commands
+from fedbus.system.local_system import running_system
 from tests.support.resolving import resolve_settings
 
 OTHER_HELPER = "north"

@@ -16,9 +16,9 @@ from pathlib import Path
 from playwright.async_api import Browser, Page, async_playwright
 
 from benchmarks.common import write
-from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.server import review_page
-from fedbus.tools.system.chromium import find_chromium
+from fedbus.labels.label_list import LabelList
+from fedbus.labels.server import review_page
+from fedbus.system.chromium import find_chromium
 from tests.support.label_lists import grouped_photos, listed
 
 FEW, MANY = 200, 5_000

@@ -30,7 +30,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.system.local_system import System, running_system
+from fedbus.system.local_system import System, running_system
 from tests.support.resolving import resolve_settings
 
 USERS = (100, 1_000, 10_000)

@@ -23,7 +23,7 @@ import fedbus
 from benchmarks.common import write
 from benchmarks.peers.simulated import unchanged
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.results import Event
+from fedbus.api.results import Event
 
 SIZES: dict[str, dict[str, Any]] = {
     "100 users": {"users": 100, "rounds": 101},

@@ -33,9 +33,9 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
-from fedbus.tools.analysis.verify import verify_runs
-from fedbus.tools.run_control.run_data import user_name
-from fedbus.tools.system.local_system import System, running_system
+from fedbus.preparing.checks.run_data import user_name
+from fedbus.replays.verify import verify_runs
+from fedbus.system.local_system import System, running_system
 from tests.support.resolving import resolve_settings
 
 # Timeout of one run, and interval between memory samples, in seconds.

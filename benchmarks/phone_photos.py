@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 from PIL import Image, ImageEnhance, ImageFilter
 
-from fedbus.tools.scenario.pictures import example_folder, files_of
+from fedbus.scenario.pictures import example_folder, files_of
 
 STAMPS = "usr/share/tuxpaint/stamps"
 WALLPAPERS = ("usr/share/backgrounds", "usr/share/wallpapers")

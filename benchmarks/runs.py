@@ -18,12 +18,12 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.run_control.run_lookup import events_so_far
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_clients import client_commands
-from fedbus.tools.system.local_system import running_system
+from fedbus.requests.sources import RunSources
+from fedbus.runs.lookup import events_so_far
+from fedbus.starting.begin import start_run
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.local_clients import client_commands
+from fedbus.system.local_system import running_system
 from tests.support.resolving import resolve_settings
 
 # Timeout of one run in seconds.
@@ -38,7 +38,7 @@ def demo_report(clients: str, *, rounds: int, users: int = 100, extra: tuple[str
         TimeoutExpired: the demo took longer than ``RUN_S``.
     """
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as out:
-        argv = [sys.executable, "-m", "fedbus.tools.cli", "demo", "--clients", clients, "--rounds", str(rounds)]
+        argv = [sys.executable, "-m", "fedbus.cli", "demo", "--clients", clients, "--rounds", str(rounds)]
         argv += ["--users", str(users), "--out", out, *extra]
         done = subprocess.run(argv, capture_output=True, text=True, timeout=RUN_S, check=False)
         if done.returncode:

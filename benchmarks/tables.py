@@ -40,10 +40,10 @@ from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import CategoryColumn
 from fedbus.data.tables.table import Table
-from fedbus.tools.analysis.fit_graph import graph_of
-from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteProblemError, SiteSetup
-from fedbus.tools.sites.summaries import summary_of
+from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.learner import SiteProblemError, SiteSetup
+from fedbus.sites.summaries import summary_of
+from fedbus.statistics.fit_graph import graph_of
 
 LABELS = {
     "support2": "hospdead",

@@ -54,22 +54,22 @@ if TYPE_CHECKING:
     from fedbus import events, settings, strategies, testing
     from fedbus.agents.core.schemas.obstacles import Obstacle
     from fedbus.agents.core.schemas.run_config import RunConfig
+    from fedbus.api.datasets import Dataset, SuggestedModel, prepare
+    from fedbus.api.experiments import Comparison, CrossValidation, Sweep, compare, cross_validate, sweep
+    from fedbus.api.recordings import Recording, load_recording, replay
+    from fedbus.api.results import Event, Report
+    from fedbus.api.run_failure import RunFailedError
+    from fedbus.api.run_settings import ProtectionWarning
+    from fedbus.api.session import Fedbus, Run, connect, local
+    from fedbus.api.simulated_run import Simulation
+    from fedbus.api.simulation import simulate
     from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
     from fedbus.bus.errors import FedbusError
-    from fedbus.datasets import Dataset, SuggestedModel, prepare
-    from fedbus.experiments import Comparison, CrossValidation, Sweep, compare, cross_validate, sweep
     from fedbus.own_agents.evaluating import Evaluator, Predictions, RoundModel
     from fedbus.own_agents.labelling import Labeller, UserExamples
     from fedbus.own_agents.notifying import Notifier
-    from fedbus.recordings import Recording, load_recording, replay
-    from fedbus.results import Event, Report
-    from fedbus.run_failure import RunFailedError
-    from fedbus.run_settings import ProtectionWarning
-    from fedbus.session import Fedbus, Run, connect, local
-    from fedbus.simulated_run import Simulation
-    from fedbus.simulation import simulate
-    from fedbus.tools.analysis.replay.outcome import Difference, Replay
-    from fedbus.tools.own_code.child.task import UserTask
+    from fedbus.own_code.child.task import UserTask
+    from fedbus.replays.outcome import Difference, Replay
 
     __version__: str
 
@@ -120,24 +120,24 @@ __all__ = [
 ]
 
 _MODULES = {
-    "fedbus.tools.analysis.replay.outcome": ("Difference", "Replay"),
+    "fedbus.replays.outcome": ("Difference", "Replay"),
     "fedbus.agents.core.schemas.obstacles": ("Obstacle",),
     "fedbus.agents.core.schemas.run_config": ("RunConfig",),
-    "fedbus.tools.own_code.child.task": ("UserTask",),
+    "fedbus.own_code.child.task": ("UserTask",),
     "fedbus.artifacts.sources.declared_model": ("Images", "Model", "Text", "Vectors"),
     "fedbus.bus.errors": ("FedbusError",),
-    "fedbus.datasets": ("Dataset", "SuggestedModel", "prepare"),
-    "fedbus.experiments": ("Comparison", "CrossValidation", "Sweep", "compare", "cross_validate", "sweep"),
+    "fedbus.api.datasets": ("Dataset", "SuggestedModel", "prepare"),
+    "fedbus.api.experiments": ("Comparison", "CrossValidation", "Sweep", "compare", "cross_validate", "sweep"),
     "fedbus.own_agents.evaluating": ("Evaluator", "Predictions", "RoundModel"),
     "fedbus.own_agents.labelling": ("Labeller", "UserExamples"),
     "fedbus.own_agents.notifying": ("Notifier",),
-    "fedbus.run_settings": ("ProtectionWarning",),
-    "fedbus.session": ("Fedbus", "Run", "connect", "local"),
-    "fedbus.simulation": ("simulate",),
-    "fedbus.simulated_run": ("Simulation",),
-    "fedbus.run_failure": ("RunFailedError",),
-    "fedbus.recordings": ("Recording", "load_recording", "replay"),
-    "fedbus.results": ("Event", "Report"),
+    "fedbus.api.run_settings": ("ProtectionWarning",),
+    "fedbus.api.session": ("Fedbus", "Run", "connect", "local"),
+    "fedbus.api.simulation": ("simulate",),
+    "fedbus.api.simulated_run": ("Simulation",),
+    "fedbus.api.run_failure": ("RunFailedError",),
+    "fedbus.api.recordings": ("Recording", "load_recording", "replay"),
+    "fedbus.api.results": ("Event", "Report"),
 }
 """The public names by the module that defines them. A new one also belongs in ``__all__`` and in the imports above."""
 _AT_SITES = ("FedbusError", "RunConfig", "UserTask", "__version__", "events", "strategies")

@@ -14,8 +14,8 @@ import pytest
 
 if TYPE_CHECKING:
     from fedbus.agents.runtime.connection import InstanceInfo
-    from fedbus.recordings import Recording
-    from fedbus.session import Fedbus
+    from fedbus.api.recordings import Recording
+    from fedbus.api.session import Fedbus
 
 try:
     from pytest_asyncio import fixture as async_fixture
@@ -29,8 +29,8 @@ def fedbus_system(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Instance
     """Run a complete fedbus with two native clients for all tests of the session."""
     from anyio.from_thread import start_blocking_portal
 
-    from fedbus.tools.system.client_mix import ClientMix
-    from fedbus.tools.system.local_system import running_system
+    from fedbus.system.client_mix import ClientMix
+    from fedbus.system.local_system import running_system
 
     store = tmp_path_factory.mktemp("fedbus")
     # The portal gives the system its own event loop in a thread, because the loop of a test ends with the test.
@@ -45,7 +45,7 @@ def fedbus_system(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Instance
 @async_fixture
 async def fedbus_bus(fedbus_system: InstanceInfo) -> AsyncIterator[Fedbus]:
     """Connect to the session's fedbus, like ``fedbus.connect``. This fixture needs pytest-asyncio."""
-    from fedbus.session import joined
+    from fedbus.api.session import joined
 
     async with joined(fedbus_system.settings(), fedbus_system.env()) as bus:
         yield bus
@@ -59,6 +59,6 @@ def fedbus_recording(request: pytest.FixtureRequest) -> Callable[[str], Recordin
 
 @functools.cache
 def _recording(path: Path) -> Recording:
-    from fedbus.recordings import load_recording
+    from fedbus.api.recordings import load_recording
 
     return load_recording(path)

@@ -38,28 +38,28 @@ require_server_features(__name__)
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.api.recordings import Recording, load_recording
+from fedbus.api.results import Event, public_event
+from fedbus.api.run_settings import Settings, prepared_run
+from fedbus.api.simulated_run import Simulation
+from fedbus.bus.process.blocking import run_to_end
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import payloads
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.own_agents.agent import OwnAgent, feed_recording
 from fedbus.own_agents.errors import AgentFunctionError
-from fedbus.recordings import Recording, load_recording
-from fedbus.results import Event, public_event
-from fedbus.run_settings import Settings, prepared_run
-from fedbus.simulated_run import Simulation
-from fedbus.tools.run_control.run_data import user_name
-from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.simulation.blocking import run_to_end
-from fedbus.tools.simulation.custom_training import TrainUser
-from fedbus.tools.simulation.device_faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
-from fedbus.tools.simulation.devices_by_name import open_fleet
-from fedbus.tools.simulation.fleet import Device, Fleet
-from fedbus.tools.simulation.run import AGENTS, Agent, Restart
-from fedbus.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
-from fedbus.tools.simulation.simulate import simulate as simulate_run
+from fedbus.preparing.checks.run_data import user_name
+from fedbus.requests.sources import RunSources
+from fedbus.simulation.custom_training import TrainUser
+from fedbus.simulation.device_faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
+from fedbus.simulation.devices_by_name import open_fleet
+from fedbus.simulation.fleet import Device, Fleet
+from fedbus.simulation.run import AGENTS, Agent, Restart
+from fedbus.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
+from fedbus.simulation.simulate import simulate as simulate_run
 
 if TYPE_CHECKING:
-    from fedbus.datasets import Dataset, SuggestedModel
+    from fedbus.api.datasets import Dataset, SuggestedModel
     from fedbus.settings import RunSettings
 
 __all__ = [

@@ -12,7 +12,7 @@ from starlette.routing import Mount, Route, WebSocketRoute
 from fedbus.agents.gateway import web
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.transport.access import Access, Guarded
-from fedbus.tools.dashboard.routes import with_dashboard
+from fedbus.dashboard.routes import with_dashboard
 
 
 def routes() -> Iterator[tuple[str, str]]:

@@ -72,35 +72,35 @@ from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.recording.migration import FORMAT
 from fedbus.bus.schemas.tokens import Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
+from fedbus.dashboard.data_folder import ID, Entry
+from fedbus.dashboard.data_jobs import JobStatus
+from fedbus.dashboard.form_advice import FIELD_CHOICES, FIELD_LABELS
+from fedbus.dashboard.settings_form import Field
 from fedbus.data.image_format import Resizing
 from fedbus.data.tables.columns import NOT_WANTED
 from fedbus.data.tables.marks import MISSING_MARKS, NO, NONE, YES
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import FamilyName
 from fedbus.data.tokens import BYTES, PADDING
+from fedbus.experiments.state_file import SweepState
+from fedbus.labels import messages as review
+from fedbus.lesson import messages as lesson
+from fedbus.preparing.datasets.summary import SMALL_MODEL, DataSummary
+from fedbus.reports.text.classes import UNEVEN_RATIO
+from fedbus.reports.text.side_by_side import ROUNDS_CAVEAT
+from fedbus.runs.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
+from fedbus.runs.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LARGE_GAP, LITTLE_LEFT, WEAK_ACCURACY
+from fedbus.runs.views.doubts import BETTER_RECALL, USEFUL_AUC
+from fedbus.runs.views.label_doubts import ADVICE_ON_BACKBONE, FEW_LABELS, LOPSIDED_SHARE, NAMED_CLASSES
+from fedbus.runs.views.pauses import RECURRING, SHORTEST_FIRST_PAUSE_S, SHORTEST_PAUSE_S, SHORTEST_SITE_PAUSE_S
+from fedbus.runs.views.photos import Photos
+from fedbus.runs.views.privacy import BLANK_METRICS, NOTES
+from fedbus.runs.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
+from fedbus.runs.views.visitors import MOST_POOLS, POOLED_EXAMPLES
+from fedbus.sites.tab import messages as tab
 from fedbus.statistics.fit_settings import OF_AVERAGING
 from fedbus.statistics.fits.families import family_named
 from fedbus.statistics.fits.formula import MISSING
-from fedbus.tools.analysis.report.class_text import UNEVEN_RATIO
-from fedbus.tools.analysis.report.side_by_side_text import ROUNDS_CAVEAT
-from fedbus.tools.dashboard.data_folder import ID, Entry
-from fedbus.tools.dashboard.data_jobs import JobStatus
-from fedbus.tools.dashboard.form_advice import FIELD_CHOICES, FIELD_LABELS
-from fedbus.tools.dashboard.settings_form import Field
-from fedbus.tools.experiments.state_file import SweepState
-from fedbus.tools.lesson import messages as lesson
-from fedbus.tools.review import messages as review
-from fedbus.tools.run_control.data_summary import SMALL_MODEL, DataSummary
-from fedbus.tools.sites.tab import messages as tab
-from fedbus.tools.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
-from fedbus.tools.views.comparison import ADVICE_ON_LABELS, ADVICE_ON_OWN_CLASSES, LARGE_GAP, LITTLE_LEFT, WEAK_ACCURACY
-from fedbus.tools.views.doubts import BETTER_RECALL, USEFUL_AUC
-from fedbus.tools.views.label_doubts import ADVICE_ON_BACKBONE, FEW_LABELS, LOPSIDED_SHARE, NAMED_CLASSES
-from fedbus.tools.views.pauses import RECURRING, SHORTEST_FIRST_PAUSE_S, SHORTEST_PAUSE_S, SHORTEST_SITE_PAUSE_S
-from fedbus.tools.views.photos import Photos
-from fedbus.tools.views.privacy import BLANK_METRICS, NOTES
-from fedbus.tools.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
-from fedbus.tools.views.visitors import MOST_POOLS, POOLED_EXAMPLES
 from fedbus.visitors.run_kinds import UPDATES_PER_EXAMPLE
 
 

@@ -28,8 +28,8 @@ TITLES = {
     "agents/runtime": "Runs and rounds",
     "fedbus/class_sums": "Runs and rounds",
     "fedbus/statistics": "Runs and rounds",
-    "fedbus/tools/own_code": "Runs and rounds",
-    "fedbus/tools/run_control": "Runs and rounds",
+    "fedbus/own_code": "Runs and rounds",
+    "fedbus/starting": "Runs and rounds",
     "agents": "Commands and programs",
     "fedbus": "Commands and programs",
 }

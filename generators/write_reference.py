@@ -35,8 +35,8 @@ from fedbus.agents.runtime.settings import variable
 from fedbus.bus.schemas.asyncapi import document
 from fedbus.bus.schemas.payload import EVERY_ROLE, live_messages, payloads
 from fedbus.bus.schemas.values import MAX_USERS
-from fedbus.tools.cli.main import app
-from fedbus.tools.cli.shared.options import option_of
+from fedbus.cli.main import app
+from fedbus.cli.shared.options import option_of
 
 FOLDER = Path(__file__).resolve().parents[1] / "docs" / "reference"
 ROOT = FOLDER.parents[1]

@@ -18,9 +18,9 @@ from pydantic import BaseModel
 from written_page import keep  # beside this script
 
 from fedbus.agents.core.schemas.setting_list import RunWithSources, Setting, all_settings, settings_in
-from fedbus.datasets import OPTIONS
-from fedbus.run_settings import SHORTHANDS
-from fedbus.tools.experiments.experiment_run import Speed
+from fedbus.api.datasets import OPTIONS
+from fedbus.api.run_settings import SHORTHANDS
+from fedbus.experiments.experiment_run import Speed
 
 FILE = Path(__file__).resolve().parents[1] / "fedbus" / "settings.py"
 WIDTH = 120

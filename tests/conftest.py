@@ -28,7 +28,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process import logs
 from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import RecordingContent, load_recording
-from fedbus.tools.system import side_programs
+from fedbus.system import side_programs
 from tests import warm_python
 from tests.division import mark_quick_tests, may_contain_quick_tests
 from tests.support import shared_sessions

@@ -4,7 +4,7 @@ from functools import partial
 
 from fedbus.agents.gateway.service import serve
 from fedbus.agents.runtime.process import main
-from fedbus.tools.dashboard.routes import with_dashboard
+from fedbus.dashboard.routes import with_dashboard
 
 if __name__ == "__main__":
     main("gateway", partial(serve, routing=with_dashboard))

@@ -17,7 +17,7 @@ from pathlib import Path, PurePosixPath
 
 from fedbus.agents.gateway.site_wheel import site_files
 
-ENTRY = "fedbus.tools.sites.tab.bridge"
+ENTRY = "fedbus.sites.tab.bridge"
 _FOUND_BY_NAME = ("fedbus/agents/core/kinds/*.py", "fedbus/*/run_kinds.py")
 """The kinds of runs. No module imports them, but reading the settings of a run loads them all."""
 _UNCHECKED = (1).to_bytes(4, "little") + bytes(8)

@@ -24,7 +24,7 @@ from benchmarks.any_page.browser import PageError, Visit, visit
 from benchmarks.any_page.sites import OURS
 from benchmarks.any_page.task import ACCURACY_TOLERANCE, LOSS_TOLERANCE, Reference, prepare
 from benchmarks.common import write
-from fedbus.tools.system.chromium import FLAGS, find_chromium
+from fedbus.system.chromium import FLAGS, find_chromium
 
 MBIT_S = 50
 SPEED = "examples a second"

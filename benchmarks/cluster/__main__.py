@@ -23,7 +23,7 @@ from benchmarks.peers.ours import rounds_of
 from benchmarks.peers.task import SETTINGS, Rounds
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.tools.simulation.simulate import SimulationOptions, simulate
+from fedbus.simulation.simulate import SimulationOptions, simulate
 from tests.support.resolving import resolve_settings
 
 CIFAR = BUILD / "tasks" / "cifar-slice"

@@ -27,15 +27,15 @@ from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.single_cells import cells_of, values_of
+from fedbus.sites.budget import RowBudget
+from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.learner import SiteSetup
+from fedbus.sites.statistics.private.summary import pay_for_summary, private_summary
 from fedbus.statistics.fits.formula import Rows, formula_of
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.noisy.fit import NoisyFit
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.statistics.fits.row_terms import log_probabilities
-from fedbus.tools.sites.budget import RowBudget
-from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.private.summary import pay_for_summary, private_summary
 
 EPSILONS = (3.0, 8.0)
 

@@ -19,7 +19,7 @@ import pandas as pd
 
 from benchmarks.common import report
 from benchmarks.fits.studies import largest_differences, linear_at_sites, pooled, schema_in
-from fedbus.results import Event
+from fedbus.api.results import Event
 
 SITES = 5
 COLUMNS = 30

@@ -12,11 +12,11 @@ from benchmarks.fits.with_statsmodels import compared_effects
 from benchmarks.peers.environments import environment, python_of
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import FitResult
-from fedbus.simulated_run import Simulation
+from fedbus.api.simulated_run import Simulation
+from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.learner import SiteSetup
+from fedbus.sites.summaries import summary_of
 from fedbus.statistics.fits.model import TableModel, read_model
-from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.summaries import summary_of
 
 
 class Fitted(NamedTuple):

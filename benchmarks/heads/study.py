@@ -19,12 +19,12 @@ from fedbus.agents.core.learning.integer_sums import Floats, Integers
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.api.run_settings import request_of
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, load_dataset
-from fedbus.run_settings import request_of
-from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
-from fedbus.tools.simulation.simulate import SimulationOptions, simulate
-from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.preparing.models.pretrained import build_pretrained
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.simulation.simulate import SimulationOptions, simulate
 
 ANSWERS, TESTED = 1_500, 800
 """Examples from which answers are drawn, and further ones that measure the heads."""

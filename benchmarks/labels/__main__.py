@@ -30,7 +30,7 @@ from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.class_sums.memory import weighted_head
 from fedbus.data.image_format import Resizing
 from fedbus.data.images.decoding import read_image
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
+from fedbus.preparing.models.pretrained import DEFAULT_MODEL, build_pretrained
 
 BACKBONES = {
     "SigLIP 2": SIGLIP,

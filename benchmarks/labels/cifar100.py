@@ -30,7 +30,7 @@ from fedbus.class_sums.memory import HeadMemory
 from fedbus.class_sums.parts import parts_of
 from fedbus.class_sums.settings import sums_in_update
 from fedbus.data.partition import dirichlet_split
-from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.preparing.models.pretrained import build_pretrained
 
 MODEL = "facebook/dinov2-small"
 IMAGES = {"train": 10_000, "test": 2_000}

@@ -16,9 +16,9 @@ from statistics import median
 import httpx2
 
 from benchmarks.common import report
-from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.messages import NewCorrection, NewCorrections, Review, Saved
-from fedbus.tools.review.server import review_page
+from fedbus.labels.label_list import LabelList
+from fedbus.labels.messages import NewCorrection, NewCorrections, Review, Saved
+from fedbus.labels.server import review_page
 from tests.support.label_lists import grouped_photos, listed
 
 WIDTH = 768

@@ -27,7 +27,7 @@ from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.class_sums.groups import new_groups
 from fedbus.class_sums.memory import weighted_head
 from fedbus.class_sums.taught import TaughtSums, taught_head
-from fedbus.tools.sites.photos.sides import number_of_test_photos
+from fedbus.sites.photos.sides import number_of_test_photos
 
 SITES, MANY_SITES = 4, 20
 DIRICHLET = 0.5

@@ -17,7 +17,7 @@ from playwright.async_api import Locator, async_playwright
 
 from benchmarks.labels.sets import Photos
 from benchmarks.labels.site_speed import FEDBUS, seconds_of
-from fedbus.tools.system.chromium import FLAGS, WIDE_VECTORS, find_chromium
+from fedbus.system.chromium import FLAGS, WIDE_VECTORS, find_chromium
 from tests.support.site_tab import LAPTOP, SiteTab, link_of
 
 LABELS = 20

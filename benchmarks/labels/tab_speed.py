@@ -42,7 +42,7 @@ from fedbus.agents.runtime.engines import open_engine
 from fedbus.artifacts.manifest import MANIFEST_NAME, artifact_paths, load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.data.images.decoding import read_image
-from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.preparing.models.pretrained import build_pretrained
 
 _PROFILED = 7
 _COMPARED = 20

@@ -44,9 +44,9 @@ from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.bus.schemas.envelope import parse_event
 from fedbus.class_sums.taught import TaughtSums
-from fedbus.tools.sites.photos.grouping import PresentPhotos, grouping_of
-from fedbus.tools.sites.photos.kept_groups import sketch_of
-from fedbus.tools.sites.photos.sides import FEWEST_LOOSE
+from fedbus.sites.photos.grouping import PresentPhotos, grouping_of
+from fedbus.sites.photos.kept_groups import sketch_of
+from fedbus.sites.photos.sides import FEWEST_LOOSE
 
 _ALL_SETS = SETS | FURTHER_SETS
 HANDS, SIZE = "hands", "size"

@@ -13,7 +13,7 @@ import fedbus
 from benchmarks.peers.ours import rounds_of
 from benchmarks.peers.task import SETTINGS, Recipe
 from fedbus import UserTask
-from fedbus.tools.simulation.round_data import Vector
+from fedbus.simulation.round_data import Vector
 
 
 def unchanged(parameters: Vector, task: UserTask) -> Vector:

@@ -24,8 +24,8 @@ from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.artifacts.train_mode import parse_mode
-from fedbus.tools.run_control.run_data import read_sources, user_name
-from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.preparing.checks.run_data import read_sources, user_name
+from fedbus.requests.sources import RunSources
 from tests.support.resolving import resolve_settings
 
 

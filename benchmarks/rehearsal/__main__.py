@@ -10,7 +10,7 @@ from playwright.async_api import Page
 
 from benchmarks.phone_photos import KINDS, photos_of
 from benchmarks.rehearsal.steps import give_lesson
-from fedbus.tools.lesson.model_folder import default_folder
+from fedbus.lesson.model_folder import default_folder
 
 
 def camera(thing: str, count: int, phone: int) -> list[bytes]:

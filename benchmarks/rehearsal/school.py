@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from playwright.async_api import Browser, FilePayload, Locator, Page, Route, expect
 
 from fedbus.bus.process.tasks import gather_or_cancel
-from fedbus.tools.lesson.messages import MAX_PHOTOS, WANTED_PHOTOS
+from fedbus.lesson.messages import MAX_PHOTOS, WANTED_PHOTOS
 
 Camera = Callable[[str, int, int], list[bytes]]
 """Returns JPEG photos for a thing's name, their count, and a phone's number."""
@@ -27,7 +27,7 @@ PHONE_MS = 20_000
 """Further time for each phone to run the frozen layers on its photos."""
 STRANGER = 1_000
 """The first number of a phone that is not in the class. Nobody trains on its photos."""
-FEDBUS = (sys.executable, "-m", "fedbus.tools.cli")
+FEDBUS = (sys.executable, "-m", "fedbus.cli")
 
 
 @contextlib.asynccontextmanager

@@ -10,7 +10,7 @@ from pathlib import Path
 from playwright.async_api import Page, async_playwright
 
 from benchmarks.rehearsal.school import FLAG, Camera, School, lesson_command, shown
-from fedbus.tools.system.chromium import find_chromium
+from fedbus.system.chromium import find_chromium
 
 HONEST_ROUNDS = 3
 QUIET_ROUNDS = 1

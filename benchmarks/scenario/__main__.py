@@ -32,13 +32,13 @@ from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.scenario.photos import TEACHER, example_photos
-from fedbus.tools.simulation.simulate import SimulationOptions, simulate
-from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import RunRequest
-from fedbus.tools.views.run import RunView
+from fedbus.preparing.models.pretrained import DEFAULT_MODEL
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.requests.request import RunRequest
+from fedbus.requests.resolving import PreparedRun
+from fedbus.runs.views.run import RunView
+from fedbus.scenario.photos import TEACHER, example_photos
+from fedbus.simulation.simulate import SimulationOptions, simulate
 
 _TWENTY_USERS = {"users": 20, "examples_per_user": 20}
 _FEDAVG = {"strategy": "fedavg"}

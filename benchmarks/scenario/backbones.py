@@ -28,8 +28,8 @@ from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.artifacts.engines.sessions import Floats
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import STEP_VIT, artifact_paths, load_manifest
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
-from fedbus.tools.scenario.photos import example_photos
+from fedbus.preparing.models.pretrained import DEFAULT_MODEL, build_pretrained
+from fedbus.scenario.photos import example_photos
 
 MODELS = (DEFAULT_MODEL, "facebook/dinov2-small", SIGLIP)
 Compute = Callable[[], Floats]

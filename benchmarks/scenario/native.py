@@ -31,8 +31,8 @@ from fedbus.artifacts.engines.sessions import Floats
 from fedbus.artifacts.engines.step import Backbone, StepEngine
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.process.usage_reports import without_openvino_reports
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
-from fedbus.tools.scenario.photos import example_photos
+from fedbus.preparing.models.pretrained import DEFAULT_MODEL, build_pretrained
+from fedbus.scenario.photos import example_photos
 
 with without_openvino_reports():
     import openvino

@@ -40,8 +40,8 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
-from fedbus.tools.scenario.photos import example_photos
+from fedbus.preparing.models.pretrained import DEFAULT_MODEL, build_pretrained
+from fedbus.scenario.photos import example_photos
 
 OURS = "fedbus vit-wasm"
 CONTENDERS = (OURS, "fedbus ort-wasm", "onnxruntime-web q8", "onnxruntime-web fp32", "transformers.js q8")

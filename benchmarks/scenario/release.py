@@ -28,8 +28,8 @@ from benchmarks.scenario import shop
 from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.labeller.convnext import NAMES_FROM
 from fedbus.data.formats.part_names import TEST, TRAIN
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.tools.scenario.photos import example_photos
+from fedbus.preparing.models.pretrained import DEFAULT_MODEL
+from fedbus.scenario.photos import example_photos
 
 ROOT = Path(__file__).parents[2]
 RESULTS = OUT / "release"

@@ -21,7 +21,7 @@ from playwright.sync_api import Error, Page, sync_playwright
 
 from benchmarks.steps.cases import Work
 from benchmarks.steps.contenders import CheckedSteps
-from fedbus.tools.system.chromium import FLAGS, WIDE_VECTORS, find_chromium
+from fedbus.system.chromium import FLAGS, WIDE_VECTORS, find_chromium
 
 TAB = Path(__file__).parent / "tab"
 _CLIENT = Path(__file__).parents[2] / "browser_client"

@@ -24,7 +24,7 @@ from benchmarks.labels.sets import SETS
 from benchmarks.students import folder, one_photo
 from benchmarks.students.runs import WORK, trained
 from fedbus.agents.core.schemas.run_config import SIGLIP
-from fedbus.tools.analysis.model_export import INFERENCE
+from fedbus.models.export import INFERENCE
 
 STOCK_ONNXRUNTIME = "onnxruntime==1.32.0"
 TIMED_SET = "trash"

@@ -15,8 +15,8 @@ from benchmarks.labels.speed import ROOT, lay_out
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
-from fedbus.tools.analysis.file_score import score_file
-from fedbus.tools.analysis.model_export import INFERENCE
+from fedbus.models.export import INFERENCE
+from fedbus.models.file_score import score_file
 
 WORK = ROOT / "build" / "students"
 FEDBUS = (sys.executable, "-m", "fedbus")

@@ -12,7 +12,7 @@ import asyncio
 from benchmarks.visitors.birds import CLASSES, bird_photos, decoded
 from benchmarks.visitors.rounds import Crowd, in_groups
 from benchmarks.visitors.tabs import teach_in_tabs
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
+from fedbus.preparing.models.pretrained import DEFAULT_MODEL, build_pretrained
 
 VISITORS = 50
 PHOTOS = 3

@@ -23,16 +23,16 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.driver import Driver
 from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.api.run_settings import request_of
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored, new_event
 from fedbus.bus.schemas.payload import Payload
-from fedbus.run_settings import request_of
-from fedbus.tools.run_control.resolving import PreparedRun
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.requests.resolving import PreparedRun
+from fedbus.starting.begin import start_run
 
 PLACES = 5
 Labelled = tuple[NDArray[Any], NDArray[np.int64]]

@@ -24,11 +24,11 @@ from fedbus.agents.runtime.web import listening, serving
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_lookup import events_so_far
-from fedbus.tools.run_control.run_setup import begin_run
-from fedbus.tools.system.chromium import FLAGS, find_chromium
-from fedbus.tools.system.local_system import running_system
+from fedbus.replays.verify import verify_run
+from fedbus.runs.lookup import events_so_far
+from fedbus.starting.begin import begin_run
+from fedbus.system.chromium import FLAGS, find_chromium
+from fedbus.system.local_system import running_system
 
 PAGE = """<!doctype html><meta name="viewport" content="width=device-width"><title>Birds</title>
 <body style="font-family: system-ui"><script type="module" src="{gateway}/client-element.js"></script>

@@ -1,5 +1,5 @@
 /**
- * Linear algebra for numpy in Pyodide, which has no BLAS. `fedbus/tools/sites/tab/simd_matrices.py` calls it.
+ * Linear algebra for numpy in Pyodide, which has no BLAS. `fedbus/sites/tab/simd_matrices.py` calls it.
  *
  * The memory belongs to Python, so nothing here may allocate or have static data. Matrices are stored by rows,
  * without gaps. Without relaxed SIMD, all browsers can run this, and all processors give the same bits.

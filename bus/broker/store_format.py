@@ -1,7 +1,7 @@
 """Tell whose a stream is, and which format a store has.
 
 A store has its number twice: in a file of its folder, and in the metadata of its event stream, because a nats-server of
-one's own has no such folder. ``fedbus.tools.system.migration`` writes both.
+one's own has no such folder. ``fedbus.system.migration`` writes both.
 
 Sites import this module, so it must not import nats.
 """

@@ -10,7 +10,7 @@ from pathlib import Path
 from PIL import Image
 from playwright.async_api import Browser, async_playwright
 
-from fedbus.tools.system.chromium import find_chromium
+from fedbus.system.chromium import find_chromium
 
 FOLDER = Path(__file__).resolve().parents[1] / "pictures"
 WIDTH = 1200

@@ -16,9 +16,9 @@ from collections.abc import AsyncIterator
 from fcntl import ioctl
 from pathlib import Path
 
-from fedbus.tools.cli.shared.redrawing import HOLD, SHOW
+from fedbus.cli.shared.redrawing import HOLD, SHOW
 
-COMMAND = (sys.executable, "-m", "fedbus.tools.cli")
+COMMAND = (sys.executable, "-m", "fedbus.cli")
 COLUMNS = 112
 LINES = 26
 STREET = ("--name", "street", "--users", "100", "--rounds", "1000", "--seed", "7")

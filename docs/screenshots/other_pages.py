@@ -21,7 +21,7 @@ from docs.screenshots.instance import STREET, started
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.lesson.model_folder import default_folder
+from fedbus.lesson.model_folder import default_folder
 
 TAUGHT = ("dress", "sneaker", "bag")
 """Classes that a visitor of another site teaches a model."""

@@ -10,8 +10,8 @@ from playwright.async_api import expect
 
 from docs.screenshots.camera import FOLDER, HEIGHT, WIDTH, chromium, keep
 from docs.screenshots.instance import Fedbus
-from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.server import review_page
+from fedbus.labels.label_list import LabelList
+from fedbus.labels.server import review_page
 
 LEAK = ("--artifacts", "perceptron", "--users", "10", "--examples", "2", "--rounds", "1", "--include", "all")
 LEAKS = {"leak": ("--name", "plain"), "leak_protected": ("--name", "protected", "--noise", "0.5", "--force")}

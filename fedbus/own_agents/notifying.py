@@ -8,6 +8,7 @@ import logging
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 
+from fedbus.api.results import Event, public_event
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.tasks import run_until
@@ -18,7 +19,6 @@ from fedbus.bus.workers.consumer import BACKOFF_S
 from fedbus.bus.workers.worker import Handler, work
 from fedbus.own_agents.agent import OwnAgent
 from fedbus.own_agents.calls import AgentFunction
-from fedbus.results import Event, public_event
 
 ACK_WAIT_S = 10.0
 """Seconds until the event of a killed notifier is delivered again."""

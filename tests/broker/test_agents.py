@@ -36,10 +36,10 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.views.run import RunView
+from fedbus.replays.replay import replay_run
+from fedbus.replays.verify import verify_run
+from fedbus.runs.views.run import RunView
+from fedbus.starting.begin import start_run
 from tests.broker.agents_at_work import (
     BODIES,
     DEADLINE_S,

@@ -23,9 +23,9 @@ from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.replays.replay import replay_run
+from fedbus.replays.verify import verify_run
+from fedbus.starting.begin import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, Trainer, events, of, running, small
 from tests.support.builders import rounds_of
 from tests.support.small_data import sources

@@ -11,7 +11,7 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.audit import AuditEntry
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.run_control.accountability import read_audit_trail, store_token
+from fedbus.coordinator.accountability import read_audit_trail, store_token
 from tests.commands.conftest import Shell
 from tests.commands.conftest import shell as shell
 from tests.support.builders import config, run_started

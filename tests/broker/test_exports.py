@@ -18,11 +18,9 @@ from fedbus.bus.process.installation import PackageMissingError, install_command
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.analysis.report.content import RoundReport
-from fedbus.tools.analysis.result_table import as_csv
-from fedbus.tools.analysis.tables import table_of
-from fedbus.tools.exports import exporter as exporter_module
-from fedbus.tools.exports.exporter import (
+from fedbus.reports.content import RoundReport
+from fedbus.reports.exports import exporter as exporter_module
+from fedbus.reports.exports.exporter import (
     EXPORT_TARGETS,
     Exporter,
     ExportUnknownError,
@@ -30,11 +28,13 @@ from fedbus.tools.exports.exporter import (
     export_runs,
     exporter,
 )
-from fedbus.tools.exports.otel import CollectorError
-from fedbus.tools.exports.tracked_settings import settings
-from fedbus.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
-from fedbus.tools.run_control.run_lookup import RunUnknownError
-from fedbus.tools.views.run import RunView
+from fedbus.reports.exports.otel import CollectorError
+from fedbus.reports.exports.tracked_settings import settings
+from fedbus.reports.exports.trackers import TrackerRefusedError, TrackerUnavailableError
+from fedbus.reports.tables import table_of
+from fedbus.result_tables.typed import as_csv
+from fedbus.runs.lookup import RunUnknownError
+from fedbus.runs.views.run import RunView
 from tests.conftest import wait_for
 from tests.support.collector import collecting, tree
 from tests.support.exporting import foreign

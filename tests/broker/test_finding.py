@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fedbus.bus.client import Bus
-from fedbus.tools.run_control.run_lookup import RunUnknownError, find_run
+from fedbus.runs.lookup import RunUnknownError, find_run
 from tests.support.builders import config, run_started
 
 

@@ -20,8 +20,8 @@ from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of_type
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.replays.verify import verify_run
+from fedbus.starting.begin import start_run
 from tests.broker.agents_at_work import DEADLINE_S, answer_all, events, of, running, small
 from tests.conftest import wait_for
 from tests.support.builders import RUN, planned, run_started

@@ -10,15 +10,15 @@ from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.bus.client import Bus
+from fedbus.cli.shared.from_options import successor_of_options
 from fedbus.data.tables.schema import Scaling
-from fedbus.tools.cli.shared.from_options import successor_of_options
-from fedbus.tools.run_control.data_checks import DataMismatchError
-from fedbus.tools.run_control.from_run import successor_of
-from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_commands import cancel_run
-from fedbus.tools.run_control.run_models import BEST, NEWEST
-from fedbus.tools.run_control.run_setup import begin_run
-from fedbus.tools.run_control.run_sources import DataForModel
+from fedbus.preparing.checks.data_checks import DataMismatchError
+from fedbus.requests.parsing import RunFileError
+from fedbus.requests.sources import DataForModel
+from fedbus.runs.models import BEST, NEWEST
+from fedbus.runs.steering import cancel_run
+from fedbus.starting.begin import begin_run
+from fedbus.starting.from_run import successor_of
 from tests.broker.test_model_export import evaluate, started
 
 

@@ -12,9 +12,9 @@ from fedbus.agents.core.learning.task_types import TaskTypeUnknownError
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
-from fedbus.tools.run_control.data_checks import DataMismatchError
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.preparing.checks.data_checks import DataMismatchError
+from fedbus.requests.sources import RunSources
+from fedbus.starting.begin import start_run
 from tests.support.builders import config
 from tests.support.small_data import sources
 

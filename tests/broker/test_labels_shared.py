@@ -12,7 +12,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA
 from fedbus.bus.recording.files import load_recording
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.fashion_mnist import USERS
-from fedbus.tools.system.local_system import running_system
+from fedbus.system.local_system import running_system
 from tests.broker.commands import run_module
 from tests.commands.program import COMMAND
 from tests.unit.agents.labeller.label_server import LabelServer, label_server

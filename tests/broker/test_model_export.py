@@ -18,15 +18,15 @@ from fedbus.artifacts.errors import ModelExportError
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import bus_of, load_recording
+from fedbus.cli.main import app
 from fedbus.data.dataset import load_dataset
 from fedbus.data.user_dataset import encode_examples
-from fedbus.tools.analysis.model_comparison import compare_models
-from fedbus.tools.analysis.model_export import check_model_outputs, write_model
-from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
-from fedbus.tools.analysis.summary_recording import record_run
-from fedbus.tools.cli.main import app
-from fedbus.tools.run_control.run_models import ModelUnknownError, listed
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.models.comparison import compare_models
+from fedbus.models.export import check_model_outputs, write_model
+from fedbus.models.run_model import ExportFormat, fetched_model
+from fedbus.replays.summary_recording import record_run
+from fedbus.runs.models import ModelUnknownError, listed
+from fedbus.starting.begin import start_run
 from tests.support.builders import config
 from tests.support.folders import names_in
 from tests.support.small_data import sources
@@ -208,7 +208,7 @@ async def test_the_command_reports_a_format_that_is_not_possible(
     complete = await asyncio.to_thread(CliRunner().invoke, app, ["model", "export", unique_run, "-o", str(out)])
     assert complete.exit_code == 0, complete.exception
     assert {path.name for path in out.iterdir()} >= {"model.safetensors", "inference.onnx", "parameters.f32"}
-    monkeypatch.setattr("fedbus.tools.analysis.model_export.whole_tensors", fail)
+    monkeypatch.setattr("fedbus.models.export.whole_tensors", fail)
     partial = await asyncio.to_thread(
         CliRunner().invoke, app, ["model", "export", unique_run, "-o", str(tmp_path / "partial")]
     )

@@ -11,16 +11,16 @@ import pytest
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.connection import InstanceInfo
+from fedbus.api.session import DisconnectedError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.samples import write_images
-from fedbus.session import DisconnectedError
-from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_commands import RoundRefusedError
-from fedbus.tools.run_control.run_lookup import RunUnknownError
-from fedbus.tools.run_control.run_setup import RunNameTakenError
-from fedbus.tools.system.processes import ProcessFailedError
+from fedbus.requests.parsing import RunFileError
+from fedbus.runs.lookup import RunUnknownError
+from fedbus.runs.steering import RoundRefusedError
+from fedbus.starting.begin import RunNameTakenError
+from fedbus.system.processes import ProcessFailedError
 from tests.support.resolving import resolve_settings
 
 SMALL = {"users": 3, "images_per_user": 2, "rounds": 1}
@@ -190,7 +190,7 @@ async def test_a_part_that_keeps_ending_ends_the_block_and_says_how_to_see_more(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("FEDBUS_CRASH_AT", "no-such-place")
-    monkeypatch.setattr("fedbus.tools.system.processes.MAX_QUICK_EXITS", 1)
+    monkeypatch.setattr("fedbus.system.processes.MAX_QUICK_EXITS", 1)
     with pytest.raises(ProcessFailedError, match="no-such-place") as caught:
         await asyncio.wait_for(stay(), 60)
     assert "folder=" in caught.value.hint

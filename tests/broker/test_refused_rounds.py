@@ -18,12 +18,12 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.stream.dead_letters import DeadLetter
-from fedbus.tools.cli.main import app
-from fedbus.tools.cli.watching import stall_diagnosis
-from fedbus.tools.run_control import run_commands
-from fedbus.tools.run_control.run_commands import RoundRefusedError
-from fedbus.tools.run_control.run_lookup import RunUnknownError
-from fedbus.tools.run_control.run_setup import RunNameTakenError, RunRefusedError, check_free
+from fedbus.cli.main import app
+from fedbus.cli.watching import stall_diagnosis
+from fedbus.runs import steering as run_commands
+from fedbus.runs.lookup import RunUnknownError
+from fedbus.runs.steering import RoundRefusedError
+from fedbus.starting.begin import RunNameTakenError, RunRefusedError, check_free
 from tests.conftest import wait_for
 from tests.support.builders import ANY_REF, BASE_REF, config, planned, run_started
 

@@ -16,15 +16,15 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import MAX_CLASSES
+from fedbus.cli.main import app
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import BYTES
 from fedbus.data.user_dataset import decode_examples
-from fedbus.tools.cli.main import app
-from fedbus.tools.run_control.data_checks import DataMismatchError
-from fedbus.tools.run_control.run_data import read_sources
-from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.run_control.stored_sources import put_sources
+from fedbus.preparing.checks.data_checks import DataMismatchError
+from fedbus.preparing.checks.run_data import read_sources
+from fedbus.requests.sources import RunSources
+from fedbus.starting.stored_sources import put_sources
 from tests.support.builders import config
 
 VECTORS = {"values": 2, "classes": ["no", "yes"]}

@@ -23,10 +23,10 @@ from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import DLQ_STREAM, EVENT_STREAM, TOKEN_STREAM, events_of_type
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.analysis.replay.outcome import ROLES
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_system import System, running_system
+from fedbus.replays.outcome import ROLES
+from fedbus.starting.begin import start_run
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.local_system import System, running_system
 from tests.broker.commands import run_module
 from tests.chaos.system import environment
 from tests.commands.program import COMMAND

@@ -13,7 +13,7 @@ from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import TokenRecord
-from fedbus.tools.cli.sites import site_invite
+from fedbus.cli.sites import site_invite
 
 
 async def test_the_tokens_are_read_once_however_many_sites_get_a_new_one(

@@ -21,12 +21,12 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import event_subject, events_of_type
 from fedbus.bus.stream.dead_letters import send_to_dlq
 from fedbus.bus.workers.worker import work
-from fedbus.tools.status import advice, letters
-from fedbus.tools.status.diagnosis import Diagnosis
-from fedbus.tools.status.liveness import QUIET_S, RECOVERED_S, SILENT_S, Liveness
-from fedbus.tools.status.recent_view import RecentView
-from fedbus.tools.system import AGENTS
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.run import RunView
+from fedbus.status import advice, letters
+from fedbus.status.diagnosis import Diagnosis
+from fedbus.status.liveness import QUIET_S, RECOVERED_S, SILENT_S, Liveness
+from fedbus.status.recent_view import RecentView
+from fedbus.system import AGENTS
 from tests.conftest import wait_for
 from tests.support.builders import config, labelled, planned, run_started
 from tests.vectors.run_views import join, masked_round, protected_start

@@ -12,8 +12,8 @@ from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunFinish
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
-from fedbus.tools.cli.watching.stall_monitor import report_stalled_runs
-from fedbus.tools.system import AGENTS
+from fedbus.cli.watching.stall_monitor import report_stalled_runs
+from fedbus.system import AGENTS
 from tests.conftest import wait_for
 from tests.support.builders import BASE_REF, RUN, config, labelled, planned, run_started
 

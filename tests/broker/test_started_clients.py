@@ -12,10 +12,10 @@ from websockets.http11 import Request, Response
 
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.bus.process.tasks import background
-from fedbus.tools.cli.server.started_clients import StartedClients, reason_in
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_clients import client_commands
-from fedbus.tools.system.processes import supervisor
+from fedbus.cli.server.started_clients import StartedClients, reason_in
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.local_clients import client_commands
+from fedbus.system.processes import supervisor
 from tests.conftest import wait_for
 
 FAILS = "no gateway at ws://127.0.0.1:9/ws: refused"

@@ -23,8 +23,8 @@ from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import Ref
+from fedbus.cli.main import app
 from fedbus.data.user_dataset import encode_examples
-from fedbus.tools.cli.main import app
 from tests.broker.bus.test_permissions import logged_in
 from tests.commands.conftest import ROOT, Shell
 from tests.conftest import wait_for

@@ -19,13 +19,13 @@ from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import SchemaFile, schema_file
-from fedbus.tools.analysis.model_export import write_model
-from fedbus.tools.analysis.run_model import fetched_model
-from fedbus.tools.run_control.data_checks import DataMismatchError
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.run_control.run_sources import DataForModel, RunSources
+from fedbus.models.export import write_model
+from fedbus.models.run_model import fetched_model
+from fedbus.preparing.checks.data_checks import DataMismatchError
+from fedbus.requests.sources import DataForModel, RunSources
+from fedbus.starting.begin import start_run
 from tests.support.builders import config
-from tests.unit.tools.analysis.test_table_usage import CLASSES, GERMAN, predictions, prepare_table, table
+from tests.unit.reports.test_table_usage import CLASSES, GERMAN, predictions, prepare_table, table
 
 
 @pytest.mark.large

@@ -35,7 +35,7 @@ from fedbus.bus.process.tasks import background, run_until
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.workers.worker import work
-from fedbus.tools.system import AGENTS
+from fedbus.system import AGENTS
 from tests.broker.bus.conftest import failed
 from tests.conftest import wait_for
 from tests.support.builders import config, run_started
@@ -269,7 +269,7 @@ async def test_up_serves_the_figures_of_all_agents_on_ports_in_a_row(tmp_path: P
     first = free_ports(len(AGENTS))
     command = ("up", "--store", str(tmp_path / "store"), "--port", "0", "--nats-port", "0")
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.tools.cli", *command, "--metrics-port", str(first)),
+        *(sys.executable, "-m", "fedbus.cli", *command, "--metrics-port", str(first)),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
     )

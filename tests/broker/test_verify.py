@@ -17,9 +17,9 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.subjects import OBJECT_STREAM, events_of
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.replays.replay import replay_run
+from fedbus.replays.verify import verify_run
+from fedbus.starting.begin import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
 from tests.support.small_data import sources
 

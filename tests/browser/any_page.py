@@ -28,7 +28,7 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.schemas.tokens import TokenRole, new_token
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.starting.begin import start_run
 from tests.browser.conftest import ISOLATION, MEDIA_TYPES, WAIT_MS
 from tests.browser.system import DEADLINE_S, System, whole_system
 from tests.support.builders import config

@@ -20,8 +20,8 @@ from starlette.responses import FileResponse, Response
 from starlette.routing import Route
 
 from fedbus.agents.runtime.web import listening, serving
-from fedbus.tools.analysis.report.write import render_html
-from fedbus.tools.system.chromium import UNUSED_FEATURES
+from fedbus.reports.write import render_html
+from fedbus.system.chromium import UNUSED_FEATURES
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.conftest import BuiltOnce
 from tests.support.builders import RUN

@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.bus.recording.lines import lines_before_objects, object_line
 from fedbus.bus.schemas.values import Ref
 from tests.support.builders import ANY_REF, RUN, Stream, assigned, config, labelled, planned, run_started, submitted
-from tests.unit.tools.analysis.report.runs import evaluated, model_of
+from tests.unit.reports.runs import evaluated, model_of
 
 SLOW, SLOWEST, REFUSED = 3, "user-004", "user-002"
 """The slow round, the user that it waits for, and the user whose first update in this round is rejected."""

@@ -25,8 +25,8 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.dashboard.routes import with_dashboard
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.dashboard.routes import with_dashboard
+from fedbus.starting.begin import start_run
 from tests.support.builders import config as run_config
 from tests.support.small_data import sources
 

@@ -12,7 +12,7 @@ from playwright.async_api import Browser, expect
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.starting.begin import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, FITS, problems_of

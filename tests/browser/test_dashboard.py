@@ -17,7 +17,7 @@ from playwright.async_api import Browser, Page, expect
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.tools.analysis.report.write import render_html
+from fedbus.reports.write import render_html
 from tests.browser.conftest import CLIENT
 from tests.browser.runs_to_view import REFUSED, SLOW, SLOWEST, a_run, recording_of
 from tests.support.builders import ANY_REF, RUN, Stream
@@ -521,7 +521,7 @@ async def test_the_export_command_of_a_report_works_as_shown(
     chromium: Browser, viewer: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("fedbus.tools.analysis.report.write.VIEWER", viewer)
+    monkeypatch.setattr("fedbus.reports.write.VIEWER", viewer)
     out = tmp_path / "runs" / "my shop"
     simulate = ("simulate", "--users", 2, "--rounds", 1, "--workers", 1, "--held-out", few_held_out(), "-o", out)
     await asyncio.to_thread(typed, *simulate)

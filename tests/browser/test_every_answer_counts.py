@@ -27,13 +27,13 @@ from fedbus.agents.core.schemas.events import ModelPublished, RoundPlanned, Task
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.address import Address
+from fedbus.api.run_settings import request_of
 from fedbus.data.preparing.options import Preparation
-from fedbus.run_settings import request_of
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.data_preparation import prepare_data
-from fedbus.tools.run_control.run_setup import begin_run
-from fedbus.tools.run_control.undo import go_back
-from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.preparing.datasets.from_files import prepare_data
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.replays.verify import verify_run
+from fedbus.runs.undo import go_back
+from fedbus.starting.begin import begin_run
 from tests.broker.gateway.test_undo import colours  # noqa: F401
 from tests.broker.gateway.test_visitors import queue_up
 from tests.browser.any_page import HELPERS, School, school_with_site

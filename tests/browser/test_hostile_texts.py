@@ -10,7 +10,7 @@ from playwright.async_api import Browser, expect
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, RunFinished
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
-from fedbus.tools.analysis.report.write import render_html
+from fedbus.reports.write import render_html
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.browser.system import TOKEN, System
 from tests.support.builders import RUN, config, planned, run_started

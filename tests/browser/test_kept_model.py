@@ -19,7 +19,7 @@ from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.data.dataset import load_dataset
 from fedbus.data.images.decoding import read_image
-from fedbus.tools.lesson import kept_model
+from fedbus.lesson import kept_model
 from tests.browser.conftest import DIST, SMALL_DEVICE, build, is_dist_current, launched
 from tests.browser.in_firefox import value_in_firefox
 from tests.browser.test_dashboard import AXE, problems_of

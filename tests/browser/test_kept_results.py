@@ -16,9 +16,9 @@ from playwright.async_api import Browser, BrowserContext, Page, async_playwright
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP
 from fedbus.artifacts.options import BuildOptions
-from fedbus.tools.system.browser_features import ORIGIN
-from fedbus.tools.system.chromium import START_PAGE, browser_clients, find_chromium
-from fedbus.tools.system.processes import Command
+from fedbus.system.browser_features import ORIGIN
+from fedbus.system.chromium import START_PAGE, browser_clients, find_chromium
+from fedbus.system.processes import Command
 from tests.browser.conftest import FLAGS, Site, serve
 from tests.browser.recorded import RecordedTask, recorded_examples, recorded_task, shallow_base
 

@@ -21,9 +21,9 @@ from benchmarks.rehearsal.school import FLAG, WAIT_MS, School, lesson_command, s
 from benchmarks.rehearsal.steps import rehearse
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.bus.process.tasks import background
-from fedbus.tools.lesson import rounds
-from fedbus.tools.lesson.messages import MAX_PHONES, MAX_PHOTO_BYTES
-from fedbus.tools.lesson.service import serve_lessons
+from fedbus.lesson import rounds
+from fedbus.lesson.messages import MAX_PHONES, MAX_PHOTO_BYTES
+from fedbus.lesson.service import serve_lessons
 from tests.browser.conftest import LIGHT_CHROMIUM, WITHOUT_GPU, launched
 from tests.browser.crashed_tab import CrashedTab
 from tests.browser.test_dashboard import AXE, problems_of

@@ -22,14 +22,14 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.run_control.run_commands import cancel_run
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.requests.sources import RunSources
+from fedbus.runs.steering import cancel_run
+from fedbus.starting.begin import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
 from tests.support.builders import config
-from tests.unit.tools.analysis.test_table_usage import CLASSES, GERMAN, prepare_table, table
+from tests.unit.reports.test_table_usage import CLASSES, GERMAN, prepare_table, table
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 WINDOW = 16

@@ -22,8 +22,8 @@ from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 from fedbus.agents.runtime.address import Address
 from fedbus.bus.process.tasks import background
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.simulation.simulate import SimulationOptions, simulate
+from fedbus.simulation.simulate import SimulationOptions, simulate
+from fedbus.starting.begin import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.recorded import ARTIFACTS, recorded_examples, run_natively
 from tests.browser.recorded import USERS as USERS_DATA

@@ -20,9 +20,9 @@ from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import Payload
-from fedbus.tools.cli.main import app
-from fedbus.tools.cli.shared.console import console
-from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.cli.main import app
+from fedbus.cli.shared.console import console
+from fedbus.runs.lookup import events_so_far
 from tests.broker.gateway.conftest import readiness
 from tests.browser.system import TOKEN, System
 from tests.browser.test_dashboard import go

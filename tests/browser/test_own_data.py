@@ -14,7 +14,7 @@ from playwright.async_api import Browser, Page, expect
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.run_control.run_commands import cancel_run
+from fedbus.runs.steering import cancel_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import System, whole_system
 from tests.browser.test_dashboard import AXE, problems_of

@@ -21,8 +21,8 @@ from playwright.async_api import Browser, Page, expect
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.dashboard import downloads, run_photos
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.dashboard import downloads, run_photos
+from fedbus.starting.begin import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of

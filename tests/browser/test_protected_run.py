@@ -9,8 +9,8 @@ import pytest
 from playwright.async_api import Browser, expect
 
 import fedbus
-from fedbus.tools.analysis.report.write import render_html
-from fedbus.tools.views.privacy import BLANK_METRICS
+from fedbus.reports.write import render_html
+from fedbus.runs.views.privacy import BLANK_METRICS
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 

@@ -22,7 +22,7 @@ from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.starting.begin import start_run
 from tests.browser.conftest import LIGHT_CHROMIUM, WAIT_MS, WITHOUT_GPU, launched
 from tests.browser.system import DEADLINE_S, TOKEN, System, whole_system
 from tests.browser.tabs import tab

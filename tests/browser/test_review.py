@@ -18,11 +18,11 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.review import server
-from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.server import review_page
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.sites.photos.review import SiteReview
+from fedbus.labels import server
+from fedbus.labels.label_list import LabelList
+from fedbus.labels.server import review_page
+from fedbus.sites.photos.review import SiteReview
+from fedbus.starting.begin import start_run
 from tests.browser.system import TOKEN, whole_system
 from tests.browser.test_dashboard import AXE, low_controls, problems_of
 from tests.support.label_lists import grouped_photos, listed, random_photos, with_originals

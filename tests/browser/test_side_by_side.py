@@ -10,8 +10,8 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.tools.analysis.report.embedded_recording import recorded_to_view
-from fedbus.tools.analysis.report.write import render_html
+from fedbus.reports.embedded_recording import recorded_to_view
+from fedbus.reports.write import render_html
 from tests.browser.test_dashboard import AXE, go, problems_of
 from tests.support.builders import RUN
 from tests.vectors.run_views import side_by_side

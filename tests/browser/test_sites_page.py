@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Page, expect
 
-from fedbus.tools.analysis.report.write import render_html
+from fedbus.reports.write import render_html
 from tests.browser.test_dashboard import AXE, go, problems_of
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation

@@ -11,10 +11,10 @@ import pytest
 from playwright.async_api import Browser, expect
 
 import fedbus
-from fedbus.tools.analysis.estimate_text import Interval
-from fedbus.tools.analysis.paper.document import Paper
-from fedbus.tools.analysis.paper.figures.forest import Forest, ForestRow
-from fedbus.tools.analysis.paper.figures.panel import ACCENT, NARROW, WIDE
+from fedbus.statistics.estimate_text import Interval
+from fedbus.statistics.paper.document import Paper
+from fedbus.statistics.paper.figures.forest import Forest, ForestRow
+from fedbus.statistics.paper.figures.panel import ACCENT, NARROW, WIDE
 from tests.browser.test_dashboard import AXE, go, problems_of
 from tests.browser.test_sites_page import as_viewer
 from tests.browser.test_sites_page import shell as shell

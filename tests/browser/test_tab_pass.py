@@ -29,8 +29,8 @@ from fedbus.artifacts.manifest import MANIFEST_NAME, artifact_paths, load_manife
 from fedbus.artifacts.model_input import describe_resizing, input_of
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.decoding import read_image
-from fedbus.tools.review.photos import image_of, photo_id
-from fedbus.tools.sites.photos.kept_groups import sketch_of
+from fedbus.labels.photos import image_of, photo_id
+from fedbus.sites.photos.kept_groups import sketch_of
 from tests.browser.conftest import Site, serve
 from tests.browser.in_firefox import value_in_firefox
 from tests.support.photo_sites import photo, write_photos, write_teacher

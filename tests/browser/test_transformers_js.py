@@ -22,8 +22,8 @@ from playwright.async_api import Browser, Page, expect
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.exported.web_files import LIBRARY
-from fedbus.tools.analysis.model_export import DEFAULT_FORMS, write_model
-from fedbus.tools.analysis.run_model import ExportFormat
+from fedbus.models.export import DEFAULT_FORMS, write_model
+from fedbus.models.run_model import ExportFormat
 from tests.browser.conftest import MEDIA_TYPES
 from tests.support.exported_models import model_of, predicted
 from tests.support.pypi import installer_variables

@@ -16,7 +16,7 @@ from playwright.async_api import Browser, Page, expect
 import fedbus
 from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.process.tasks import gather_or_cancel
-from fedbus.tools.system import AGENTS
+from fedbus.system import AGENTS
 from tests.commands.conftest import Running, Shell
 from tests.conftest import wait_for
 

@@ -9,10 +9,10 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
-from fedbus.tools.analysis.report.write import render_html
-from fedbus.tools.views.run import RunView
-from fedbus.tools.views.user_results import user_results
-from fedbus.tools.views.user_statistics import UserResults, summary_of
+from fedbus.reports.write import render_html
+from fedbus.runs.views.run import RunView
+from fedbus.runs.views.user_results import user_results
+from fedbus.runs.views.user_statistics import UserResults, summary_of
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.support.builders import RUN
 

@@ -18,9 +18,9 @@ from PIL import Image
 from playwright.async_api import Browser, FilePayload, Locator, Page, expect
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_commands import cancel_run
-from fedbus.tools.run_control.undo import go_back
+from fedbus.replays.verify import verify_run
+from fedbus.runs.steering import cancel_run
+from fedbus.runs.undo import go_back
 from tests.browser.any_page import HELPERS, PERCEPTRON, School, Visitor, school_with_site
 from tests.browser.test_element import NOT_A_PICTURE, button, check_accessibility, page_with, pictures
 from tests.conftest import wait_for
@@ -298,7 +298,7 @@ async def test_a_visitor_corrects_a_text_among_many_classes(school: School, chro
 @pytest.mark.large
 async def test_a_visitor_corrects_the_estimate_for_a_row(school: School, chromium: Browser, tmp_path: Path) -> None:
     from fedbus.data.preparing.options import Preparation
-    from fedbus.tools.run_control.data_preparation import prepare_data
+    from fedbus.preparing.datasets.from_files import prepare_data
 
     areas = np.random.default_rng(0).uniform(20, 120, 90)
     rows = [f"{area:.1f},{('Ulm', 'Bonn', 'Kiel')[at % 3]},{11 * area:.2f}" for at, area in enumerate(areas)]

@@ -12,7 +12,7 @@ from PIL import Image
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.core.schemas.visitors import VISITOR_ROUNDS
-from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.runs.lookup import events_so_far
 from tests.browser.any_page import school_with_site
 from tests.browser.in_firefox import RESULT, printed_in_firefox
 from tests.browser.in_webkit import result_in_webkit

@@ -19,7 +19,7 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import FROM_IMAGES
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import ENCODER_PREFIX, VIT_PREFIX, artifact_paths, load_manifest
-from fedbus.tools.system.chromium import WIDE_VECTORS
+from fedbus.system.chromium import WIDE_VECTORS
 from tests.browser.conftest import launched, serve
 from tests.browser.in_firefox import RESULT, printed_in_firefox
 from tests.browser.recorded import recorded_examples

@@ -22,9 +22,9 @@ from fedbus.agents.core.schemas.visitors import VISITOR_ROUNDS
 from fedbus.agents.core.views.model_choice import CHOICE_EVENTS
 from fedbus.class_sums.memory import HeadMemory
 from fedbus.class_sums.parts import sender_of
-from fedbus.tools.run_control.run_lookup import events_so_far, find_run
-from fedbus.tools.run_control.undo import go_back, take_out
-from fedbus.tools.views.visitors import VisitorsView
+from fedbus.runs.lookup import events_so_far, find_run
+from fedbus.runs.undo import go_back, take_out
+from fedbus.runs.views.visitors import VisitorsView
 from tests.browser.any_page import School
 from tests.browser.test_element import button
 from tests.browser.test_visitors_in_any_page import RECORDS, part

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 import pytest_asyncio
 
-from fedbus.tools.system import local_system
+from fedbus.system import local_system
 from tests.chaos.system import Outcome, complete, small
 from tests.commands import launcher
 from tests.commands.conftest import warm_launcher as warm_launcher

@@ -12,8 +12,8 @@ from fedbus.bus.broker.accounts import new_passwords
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
-from fedbus.tools.system.local_system import AGENTS, System
-from fedbus.tools.system.processes import supervisor
+from fedbus.system.local_system import AGENTS, System
+from fedbus.system.processes import supervisor
 from tests.chaos.proxy import Proxy, proxy
 from tests.chaos.system import HEARTBEAT_S, LEASE_S, Chaos
 from tests.conftest import wait_for

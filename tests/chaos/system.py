@@ -18,10 +18,10 @@ from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.tools.analysis.verify import Verification, verify_run
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_system import System, running_system
+from fedbus.replays.verify import Verification, verify_run
+from fedbus.starting.begin import start_run
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.local_system import System, running_system
 from tests.conftest import wait_for
 from tests.support.run_options import config_of_options
 from tests.support.small_data import sources

@@ -12,8 +12,8 @@ import pytest
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_clients import client_commands
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.local_clients import client_commands
 from tests.chaos.conftest import Survived
 from tests.chaos.system import Chaos, Outcome, complete, small
 

@@ -14,10 +14,10 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RoundPlanned, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.broker.topology import STREAMS
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_clients import client_commands
-from fedbus.tools.system.local_system import AGENTS
-from fedbus.tools.system.processes import Command
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.local_clients import client_commands
+from fedbus.system.local_system import AGENTS
+from fedbus.system.processes import Command
 from tests.chaos.conftest import Survived
 from tests.chaos.network import READY_S, agents_on
 from tests.chaos.system import Chaos, Outcome, chaos_system, run_to_the_end, small

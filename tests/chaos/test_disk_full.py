@@ -13,7 +13,7 @@ import pytest
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.bus.broker.server import find_nats_server
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.tools.system.client_mix import ClientMix
+from fedbus.system.client_mix import ClientMix
 from tests.chaos.conftest import Survived
 from tests.chaos.network import agents_on
 from tests.chaos.system import Chaos, Outcome, run_to_the_end, small

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.schemas.events import TaskAssigned, UpdateSubmitted
-from fedbus.tools.system import AGENTS
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.processes import Command
+from fedbus.system import AGENTS
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.processes import Command
 from tests.chaos.conftest import Survived
 from tests.chaos.disturbances import kill_broker_at, stop_for
 from tests.chaos.system import LEASE_S, Chaos, Outcome, complete

@@ -8,7 +8,7 @@ import pytest
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import TRAINABLE, load_manifest
-from fedbus.tools.system.client_mix import ClientMix
+from fedbus.system.client_mix import ClientMix
 from tests.broker.gateway.hostile import KINDS, Kind, attacked
 from tests.chaos.conftest import Survived
 from tests.chaos.system import Outcome, chaos_system, run_to_the_end, small

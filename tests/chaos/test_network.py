@@ -27,8 +27,8 @@ from fedbus.agents.runtime.address import Address
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
-from fedbus.tools.system import AGENTS
-from fedbus.tools.system.client_mix import ClientMix
+from fedbus.system import AGENTS
+from fedbus.system.client_mix import ClientMix
 from tests.broker.conftest import empty_broker as empty_broker
 from tests.broker.conftest import reused_broker as reused_broker
 from tests.broker.gateway.conftest import METRICS, Gateway, serving, talking, update

@@ -36,10 +36,10 @@ from fedbus.agents.runtime.crash_points import AGGREGATOR, DISPATCHER, PROTECTED
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.analysis.summary_recording import record_run
-from fedbus.tools.simulation.helpers import simulated_noise
-from fedbus.tools.simulation.simulate import SimulationOptions, simulate
-from fedbus.tools.system.client_mix import ClientMix
+from fedbus.replays.summary_recording import record_run
+from fedbus.simulation.helpers import simulated_noise
+from fedbus.simulation.simulate import SimulationOptions, simulate
+from fedbus.system.client_mix import ClientMix
 from tests.chaos.conftest import Survived
 from tests.chaos.disturbances import kill_broker_at
 from tests.chaos.system import Chaos, Disturbance, Outcome, chaos_system, complete, events_so_far, run_to_the_end

@@ -19,7 +19,7 @@ from websockets.exceptions import WebSocketException
 from fedbus.agents.core.client_protocol.messages import UploadAccepted
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.analysis.verify import verify_run
+from fedbus.replays.verify import verify_run
 from tests.chaos.system import chaos_system, events_so_far
 from tests.conftest import wait_for
 from tests.support.visitors import Visitor, start_visitor_run

@@ -15,7 +15,7 @@ from fedbus.bus.broker.cluster import EmbeddedCluster, choose_members, store_of
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
-from fedbus.tools.system.brokers import keep_broker
+from fedbus.system.brokers import keep_broker
 from tests.chaos.proxy import Proxy, proxy
 from tests.conftest import wait_for
 

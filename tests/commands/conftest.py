@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.tools.system import local_system
+from fedbus.system import local_system
 from tests import warm_python
 from tests.commands import launcher
 from tests.commands.program import COMMAND

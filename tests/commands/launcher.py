@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.bus.process.tasks import background
-from fedbus.tools.system import fork_server, launching, local_system, processes
+from fedbus.system import fork_server, launching, local_system, processes
 from tests import warm_python
 
 

@@ -13,8 +13,8 @@ import pytest
 
 from fedbus.bus.broker.cluster import ROUTE_PORT, free_ports
 from fedbus.bus.broker.server import find_nats_server
-from fedbus.tools.system import AGENTS
-from fedbus.tools.system.own_server import write_logins
+from fedbus.system import AGENTS
+from fedbus.system.own_server import write_logins
 from tests.commands.conftest import ROOT, Running, Shell
 from tests.conftest import wait_for
 

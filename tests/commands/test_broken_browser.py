@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.tools.cli.server.doctor import examine
+from fedbus.cli.server.doctor import examine
 from tests.commands.conftest import Shell
 
 HINT = "on Debian, apt-get install -y chromium-sandbox; or train with --clients native:2"

@@ -13,7 +13,7 @@ import pytest
 from docker.compose import LOGINS, CheckFailedError, Service, create_project, read_services
 from docker.runc import Container, Image
 from fedbus.agents.runtime.network import keeps_secrets
-from fedbus.tools.system.own_server import write_logins
+from fedbus.system.own_server import write_logins
 
 pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="docker-compose is not installed")
 HOME = "/var/lib/fedbus"

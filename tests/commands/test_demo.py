@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.tools.analysis.model_export import MODELS
+from fedbus.models.export import MODELS
 from tests.commands.conftest import Shell
 from tests.support import faulty_strategy
 from tests.support.folders import names_in

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from fedbus.tools.cli.server.doctor import examine
+from fedbus.cli.server.doctor import examine
 
 
 def test_the_doctor_checks_the_ports_that_fedbus_up_would_use(monkeypatch: pytest.MonkeyPatch) -> None:

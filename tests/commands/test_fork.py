@@ -6,7 +6,7 @@ import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.cli.experiments.fork import parse_changes
+from fedbus.cli.experiments.fork import parse_changes
 from tests.commands.conftest import Shell
 from tests.support.small_data import few_held_out
 

@@ -20,9 +20,9 @@ import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
-from fedbus.tools.run_control.run_lookup import RECORDING
-from fedbus.tools.starting.recommended import ENCODING
-from fedbus.tools.system.chromium import find_chromium
+from fedbus.preparing.models.recommended import ENCODING
+from fedbus.runs.lookup import RECORDING
+from fedbus.system.chromium import find_chromium
 from tests.commands.conftest import Shell
 from tests.conftest import wait_for
 from tests.support.imagenet_names import imagenet_like_names

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.tools.cli.server.doctor import can_build_page
-from fedbus.tools.system.chromium import find_chromium
+from fedbus.cli.server.doctor import can_build_page
+from fedbus.system.chromium import find_chromium
 from tests.commands.conftest import ROOT, Shell
 
 INSTALL = "install -q -y --no-install-recommends --no-upgrade --no-remove"

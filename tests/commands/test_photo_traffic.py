@@ -21,8 +21,8 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, SiteEvaluation, Us
 from fedbus.agents.core.schemas.real_users import PROBLEMS, SiteStatus
 from fedbus.agents.runtime.address import PROCESS_HEADER
 from fedbus.class_sums.taught import TaughtSums
-from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.sites.photos.review_page import list_file
+from fedbus.labels.label_list import LabelList
+from fedbus.sites.photos.review_page import list_file
 from tests.chaos.proxy import proxy
 from tests.commands.conftest import Shell
 from tests.commands.photo_federation import PhotoFederation

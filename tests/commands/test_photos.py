@@ -13,9 +13,9 @@ from PIL import Image
 import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.photos import photo_id
-from fedbus.tools.run_control.run_lookup import RECORDING
+from fedbus.labels.label_list import LabelList
+from fedbus.labels.photos import photo_id
+from fedbus.runs.lookup import RECORDING
 from tests.commands.conftest import Shell
 from tests.unit.agents.labeller.test_model_provider import saved
 

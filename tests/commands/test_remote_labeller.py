@@ -11,7 +11,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.events import ModelPublished
-from fedbus.tools.run_control.run_lookup import RECORDING
+from fedbus.runs.lookup import RECORDING
 from tests.commands.conftest import Shell
 from tests.commands.test_main_job import BELIEVED, write_classifier, write_photos
 from tests.conftest import wait_for

@@ -14,11 +14,11 @@ from PIL import Image
 
 from fedbus.agents.core.learning.augment import augment
 from fedbus.agents.core.schemas.events import ImagesLabelled, TaskAssigned
+from fedbus.cli.shared.run_source import opened_run
 from fedbus.data.user_dataset import decode_examples
-from fedbus.tools.cli.shared.run_source import opened_run
-from fedbus.tools.run_control import photos
-from fedbus.tools.run_control.run_lookup import events_so_far
-from fedbus.tools.run_control.truth import read_truth
+from fedbus.runs import photos
+from fedbus.runs.lookup import events_so_far
+from fedbus.runs.truth import read_truth
 from tests.commands.conftest import Shell
 from tests.support.small_data import few_held_out
 

@@ -13,8 +13,8 @@ from playwright.async_api import async_playwright, expect
 
 import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled
-from fedbus.tools.run_control.run_lookup import RECORDING
-from fedbus.tools.system.chromium import find_chromium
+from fedbus.runs.lookup import RECORDING
+from fedbus.system.chromium import find_chromium
 from tests.commands.conftest import Shell
 from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos
 from tests.conftest import wait_for

@@ -11,8 +11,8 @@ import pytest
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE_DECAY, LabellingSpec, QuorumSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_toml import as_toml
+from fedbus.requests.parsing import RunFileError
+from fedbus.requests.run_toml import as_toml
 from tests.commands.conftest import Shell
 from tests.conftest import wait_for
 from tests.support.builders import config, run_started

@@ -12,10 +12,10 @@ import pytest
 from playwright.async_api import expect
 
 import fedbus
+from fedbus.api.session import joined
 from fedbus.bus.schemas.payload import OPERATOR
-from fedbus.session import joined
-from fedbus.tools.system.client_mix import ClientMix
-from fedbus.tools.system.local_system import running_system
+from fedbus.system.client_mix import ClientMix
+from fedbus.system.local_system import running_system
 from tests.broker.gateway.test_data import prepared, upload
 from tests.browser.conftest import launched
 from tests.commands.conftest import Shell

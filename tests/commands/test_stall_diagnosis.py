@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.tools.cli.demo import demo as demo_module
-from fedbus.tools.cli.watching.stall_diagnosis import NO_CLIENT
+from fedbus.cli.demo import demo as demo_module
+from fedbus.cli.watching.stall_diagnosis import NO_CLIENT
 from tests.commands.conftest import Shell
 
 START = ("run", "start", "--users", "2", "--examples", "2", "--rounds", "1", "--name", "shop")

@@ -13,7 +13,7 @@ import pytest
 
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S
-from fedbus.tools.system import AGENTS
+from fedbus.system import AGENTS
 from tests.commands.conftest import Running, Shell
 from tests.conftest import wait_for
 from tests.support.folders import names_in

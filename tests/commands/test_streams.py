@@ -15,8 +15,8 @@ from fedbus.bus.broker.server import embedded_server, find_nats_server
 from fedbus.bus.broker.server_version import check_server_version
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ServerTooOldError
-from fedbus.tools.system import AGENTS
-from fedbus.tools.system.own_server import write_logins
+from fedbus.system import AGENTS
+from fedbus.system.own_server import write_logins
 from tests.commands.conftest import ROOT, Shell
 from tests.commands.test_balancer import start_brokers
 from tests.unit.docs.test_compose import SERVICES

@@ -15,7 +15,7 @@ import tty
 
 import pytest
 
-from fedbus.tools.cli.shared.redrawing import HOLD, SHOW
+from fedbus.cli.shared.redrawing import HOLD, SHOW
 from tests.commands.conftest import Shell
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
@@ -36,7 +36,7 @@ async def in_a_terminal(
     termios.tcsetattr(theirs, termios.TCSANOW, modes)
     kept = {name: value for name, value in shell.environment.items() if name != "COLUMNS"}
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.tools.cli", *words),
+        *(sys.executable, "-m", "fedbus.cli", *words),
         cwd=shell.folder,
         env={**kept, "TERM": "xterm", **environment},
         stdin=theirs,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.tools.views.steps import STEPS
+from fedbus.runs.views.steps import STEPS
 from tests.commands.conftest import Shell
 from tests.support.collector import attributes, collecting, tree
 

@@ -15,12 +15,12 @@ from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.cli.shared.run_source import opened_run
+from fedbus.dashboard.run_photos import RunPhotos
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.cli.shared.run_source import opened_run
-from fedbus.tools.dashboard.run_photos import RunPhotos
-from fedbus.tools.run_control.photos import read_photos
-from fedbus.tools.run_control.run_lookup import RECORDING
-from fedbus.tools.views.photos import Photos
+from fedbus.runs.lookup import RECORDING
+from fedbus.runs.photos import read_photos
+from fedbus.runs.views.photos import Photos
 from tests.commands.conftest import Shell
 from tests.commands.test_main_job import text_of
 

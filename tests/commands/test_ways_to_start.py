@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset, write_dataset
-from fedbus.tools.run_control.run_lookup import find_run
+from fedbus.runs.lookup import find_run
 from tests.broker.gateway.conftest import JOIN, granted, reading, serving
 from tests.broker.gateway.test_data import photos, prepared, upload
 from tests.commands.conftest import Shell

@@ -9,8 +9,8 @@ from pathlib import Path
 from fedbus.agents.core.schemas.events import UpdateSubmitted, UserEvaluated
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.bus.client import Bus
-from fedbus.tools.run_control.run_lookup import events_so_far
-from fedbus.tools.run_control.site_lookup import site_states
+from fedbus.coordinator.site_lookup import site_states
+from fedbus.runs.lookup import events_so_far
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation
 from tests.conftest import wait_for

@@ -54,7 +54,7 @@ from fedbus.data.preparing.table_rows import vectors_of
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.table import Table
 from fedbus.data.user_dataset import decode_examples, encode_examples
-from fedbus.tools.analysis.replay.replay import replay_run
+from fedbus.replays.replay import replay_run
 from tests.fuzz import seeds
 from tests.support.builders import ANY_REF, config
 from tests.support.decoding import decode_update

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.tools.analysis.report.write import render_html
+from fedbus.reports.write import render_html
 from tests.installed.conftest import ROOT, site_packages
 from tests.installed.test_wheel import distribution
 

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
-from fedbus.tools.analysis.replay.replay import replay_run
+from fedbus.replays.replay import replay_run
 from tests.conftest import examples
 from tests.support.asynchronous_run import Aggregator, World, simulate
 from tests.support.builders import publish

@@ -42,8 +42,8 @@ from fedbus.bus.interface import stored_events
 from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording, record
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
+from fedbus.replays.verify import verify_run
 from tests.conftest import SMALL_RUN, examples
 from tests.replay.test_outputs import export_outputs, report_outputs, watch_outputs
 from tests.support.builders import START, Stream

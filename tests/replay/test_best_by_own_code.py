@@ -9,7 +9,7 @@ import fedbus
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.bus.errors import FedbusError
 from tests.replay.test_real_users import CODE, said
-from tests.unit.tools.cli.watching.test_watch_view import drawn
+from tests.unit.cli.watching.test_watch_view import drawn
 
 
 @pytest.fixture

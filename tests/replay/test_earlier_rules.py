@@ -12,7 +12,7 @@ import numpy as np
 
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.analysis.replay.replay import replay_run
+from fedbus.replays.replay import replay_run
 from tests.support.verified import problems_of
 
 

@@ -19,19 +19,19 @@ from typer.testing import CliRunner
 
 import fedbus
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.analysis.result_table import as_csv
-from fedbus.tools.analysis.tables import TABLES, round_rows, table_of
-from fedbus.tools.cli.main import app
-from fedbus.tools.cli.shared.console import console
-from fedbus.tools.cli.watching.event_lines import detailed_line
-from fedbus.tools.cli.watching.watch_view import RunPicture
-from fedbus.tools.experiments.result_files import write_tables
-from fedbus.tools.experiments.results import SweepResults
-from fedbus.tools.experiments.scores import read_scores
-from fedbus.tools.experiments.sweep_file import sweep_of
-from fedbus.tools.exports.tracked_settings import settings
-from fedbus.tools.exports.tracked_values import round_metrics
-from fedbus.tools.views.run import RunView
+from fedbus.cli.main import app
+from fedbus.cli.shared.console import console
+from fedbus.cli.watching.event_lines import detailed_line
+from fedbus.cli.watching.watch_view import RunPicture
+from fedbus.experiments.result_files import write_tables
+from fedbus.experiments.results import SweepResults
+from fedbus.experiments.scores import read_scores
+from fedbus.experiments.sweep_file import sweep_of
+from fedbus.reports.exports.tracked_settings import settings
+from fedbus.reports.exports.tracked_values import round_metrics
+from fedbus.reports.tables import TABLES, round_rows, table_of
+from fedbus.result_tables.typed import as_csv
+from fedbus.runs.views.run import RunView
 
 FOLDER = Path(__file__).with_name("outputs")
 RUNS = ("two-classes", "many-classes", "regression", "text", "protected", "no-predictions")

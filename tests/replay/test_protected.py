@@ -27,11 +27,11 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.cli.main import app
+from fedbus.replays.replay import replay_run
+from fedbus.simulation.helpers import SimulatedHelpers
+from fedbus.simulation.round_data import Vector
 from fedbus.testing import Trial, crash, simulate
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.cli.main import app
-from fedbus.tools.simulation.helpers import SimulatedHelpers
-from fedbus.tools.simulation.round_data import Vector
 from tests.support.builders import ref_of
 from tests.support.verified import problems_of
 

@@ -18,18 +18,18 @@ from fedbus.agents.core.views.status import RunSummary
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.exported.code_model import write_tensors
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.report.build import build_report
-from fedbus.tools.analysis.report.text import results_in_words
-from fedbus.tools.analysis.tables import round_rows
-from fedbus.tools.analysis.verify import verify_recording
-from fedbus.tools.cli.main import app
-from fedbus.tools.cli.watching.event_lines import log_line
-from fedbus.tools.cli.watching.waiting_lines import waiting_line
-from fedbus.tools.exports.tracked_values import round_metrics
-from fedbus.tools.views.run import RunView
+from fedbus.cli.main import app
+from fedbus.cli.watching.event_lines import log_line
+from fedbus.cli.watching.waiting_lines import waiting_line
+from fedbus.replays.replay import replay_run
+from fedbus.replays.verify import verify_recording
+from fedbus.reports.build import build_report
+from fedbus.reports.exports.tracked_values import round_metrics
+from fedbus.reports.tables import round_rows
+from fedbus.reports.text.results import results_in_words
+from fedbus.runs.views.run import RunView
 from tests.support.builders import RUN
-from tests.unit.tools.cli.watching.test_watch_view import drawn
+from tests.unit.cli.watching.test_watch_view import drawn
 from tests.vectors.run_views import at_sites
 
 CODE = """

@@ -35,9 +35,9 @@ from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Frozen
-from fedbus.tools.analysis.replay.outcome import ROLES, Replay, Role
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
+from fedbus.replays.outcome import ROLES, Replay, Role
+from fedbus.replays.replay import replay_run
 from tests.conftest import SMALL_RUN
 from tests.support.verified import problems_of
 
@@ -91,7 +91,7 @@ def test_the_order_of_the_updates_does_not_change_the_model(recorded_run: Record
 
 def test_fedbus_replay_ends_with_the_recorded_models_digest(recorded_run: RecordingContent) -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "fedbus.tools.cli", "replay", str(SMALL_RUN)],
+        [sys.executable, "-m", "fedbus.cli", "replay", str(SMALL_RUN)],
         capture_output=True,
         text=True,
         timeout=60,

@@ -7,17 +7,17 @@ import re
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
-from fedbus.results import report_of
-from fedbus.tools.analysis.tables import table_of
-from fedbus.tools.cli.shared.listed_runs import update_summaries
-from fedbus.tools.cli.watching.event_lines import detailed_line, log_line
-from fedbus.tools.exports.exporter import settled
-from fedbus.tools.exports.tracked_values import round_metrics
-from fedbus.tools.status.needs import awaited
-from fedbus.tools.views.run import RunView
-from fedbus.tools.views.visitors import MOST_POOLS, Pool
+from fedbus.api.results import report_of
+from fedbus.cli.shared.listed_runs import update_summaries
+from fedbus.cli.watching.event_lines import detailed_line, log_line
+from fedbus.reports.exports.exporter import settled
+from fedbus.reports.exports.tracked_values import round_metrics
+from fedbus.reports.tables import table_of
+from fedbus.runs.views.run import RunView
+from fedbus.runs.views.visitors import MOST_POOLS, Pool
+from fedbus.status.needs import awaited
 from tests.support.builders import RUN, planned
-from tests.unit.tools.cli.watching.test_watch_view import drawn
+from tests.unit.cli.watching.test_watch_view import drawn
 from tests.vectors.visitor_views import KINDS, UNTRUE, model_of, visit, waiting, with_visitors
 
 

@@ -14,8 +14,8 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
+from fedbus.replays.what_if import OtherAggregation, WhatIf
 from tests.support.small_data import few_held_out
 
 USERS = 4

@@ -12,10 +12,10 @@ from typer.testing import CliRunner
 from fedbus.agents.core.labels.sources import RecordedLabels
 from fedbus.agents.labeller.label_file import read_label_file
 from fedbus.bus.formats import LaterFormatError
+from fedbus.cli.main import app
 from fedbus.data.dataset import load_dataset
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.sites.schema_files import editable_json, read_schema
-from fedbus.tools.cli.main import app
 from tests.stored.later_json import make_later
 from tests.stored.unpacking import contents, unpack_sample
 

@@ -11,7 +11,7 @@ from fedbus.agents.core.schemas.events import ROLES, RunFinished
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.bus.interface import find_data
 from fedbus.bus.schemas.subjects import DLQ_STREAM, EVENT_STREAM
-from fedbus.tools.system.migration.edge_runs import REASON
+from fedbus.system.migration.edge_runs import REASON
 from tests.commands.conftest import Shell
 from tests.commands.conftest import shell as shell
 from tests.stored.replaying import replayed_to_its_bits

@@ -13,9 +13,9 @@ from fedbus.bus.broker.store_format import MARK
 from fedbus.bus.client import Bus
 from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.schemas.subjects import EVENT_STREAM
-from fedbus.tools.system.local_system import running_system
-from fedbus.tools.system.migration.streams import open_streams
-from fedbus.tools.system.own_server import CONFIG, write_logins
+from fedbus.system.local_system import running_system
+from fedbus.system.migration.streams import open_streams
+from fedbus.system.own_server import CONFIG, write_logins
 from tests.commands.conftest import Shell
 from tests.commands.conftest import shell as shell
 from tests.conftest import wait_for

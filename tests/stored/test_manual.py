@@ -13,7 +13,7 @@ import typer.main
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.environment_checks import settings_classes
 from fedbus.agents.runtime.settings import variables
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
 from generators.gateway_routes import routes
 from tests.stored import public_api
 from tests.stored.public_api import api_faults, call_of

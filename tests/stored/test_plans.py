@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 import fedbus
+from fedbus.replays.earlier_rules import with_recorded_refusals
 from fedbus.statistics.studies.results import RefusedResult
-from fedbus.tools.analysis.replay.earlier_rules import with_recorded_refusals
 from tests.stored.replaying import assert_same_numbers, replayed_to_its_bits
 from tests.stored.unpacking import unpack_sample
 from tests.support.planned_trial import SITES

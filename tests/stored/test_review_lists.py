@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from fedbus.bus.formats import LaterFormatError
-from fedbus.tools.review.corrections import corrections_for
-from fedbus.tools.review.label_list import LabelList
-from fedbus.tools.review.photos import photo_id
+from fedbus.labels.corrections import corrections_for
+from fedbus.labels.label_list import LabelList
+from fedbus.labels.photos import photo_id
 from tests.stored.databases import execute, states_during
 from tests.stored.unpacking import contents, unpack_sample
 from tests.support.label_lists import CLASSES, NAME, dataset_of, random_photos, random_pixels
-from tests.unit.tools.starting.test_photo_sides import Run
+from tests.unit.preparing.labels.test_photo_sides import Run
 
 LABELS = {0: "pear", 1: "pear", 3: "leek", 4: "apple"}
 """The labels that b24d00ce7 gives its next run. The last one is only in the CSV file."""

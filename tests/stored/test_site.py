@@ -24,25 +24,25 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.process.folder_format import NUMBER_FILE
 from fedbus.bus.process.systems import locked_file
+from fedbus.cli.main import app
 from fedbus.data.sites.reading import open_source
+from fedbus.sites.audit import entries_in
+from fedbus.sites.budget import other_rows_mark
+from fedbus.sites.context import SiteContext
+from fedbus.sites.folder import locked
+from fedbus.sites.learner import SiteRun
+from fedbus.sites.released_subsets import AskedRows, EarlierSet, ReleasedSubsets
+from fedbus.sites.site_data import read_site_examples
+from fedbus.sites.split_history import choose_split, scored_models
+from fedbus.sites.statistics.private.reading import read_divided
+from fedbus.sites.statistics.private.releases import Releases
+from fedbus.sites.study_book import Request, StudyBook
+from fedbus.sites.study_request import run_request
 from fedbus.statistics.fits.formula import formula_of
-from fedbus.tools.cli.main import app
-from fedbus.tools.sites.audit import entries_in
-from fedbus.tools.sites.budget import other_rows_mark
-from fedbus.tools.sites.context import SiteContext
-from fedbus.tools.sites.folder import locked
-from fedbus.tools.sites.learner import SiteRun
-from fedbus.tools.sites.private.reading import read_divided
-from fedbus.tools.sites.private.releases import Releases
-from fedbus.tools.sites.released_subsets import AskedRows, EarlierSet, ReleasedSubsets
-from fedbus.tools.sites.site_data import read_site_examples
-from fedbus.tools.sites.split_history import choose_split, scored_models
-from fedbus.tools.sites.study_book import Request, StudyBook
-from fedbus.tools.sites.study_request import run_request
 from tests.stored.unpacking import contents, unpack_sample
-from tests.unit.tools.sites.test_protections import Site
-from tests.unit.tools.sites.test_protections import site as site
-from tests.unit.tools.sites.test_site_data import code_run
+from tests.unit.sites.test_protections import Site
+from tests.unit.sites.test_protections import site as site
+from tests.unit.sites.test_site_data import code_run
 
 COMMITS = ("09d6d0dc", "9026a199", "c3590a83f", "b24d00ce7")
 WITH_STUDIES = COMMITS[1:]

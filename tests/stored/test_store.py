@@ -23,8 +23,8 @@ from fedbus.bus.interface import stored_events
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.run_control.deletion.strays import is_summary
-from fedbus.tools.system import AGENTS
+from fedbus.coordinator.deletion.strays import is_summary
+from fedbus.system import AGENTS
 from tests.commands.conftest import Shell
 from tests.commands.conftest import shell as shell
 from tests.commands.test_streams import login, start_broker

@@ -71,7 +71,7 @@ def main() -> None:
     errors = io.StringIO()
     try:
         with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(errors):
-            from fedbus.tools.cli.main import main as fedbus
+            from fedbus.cli.main import main as fedbus
 
             fedbus()
     finally:

@@ -10,8 +10,8 @@ from typer.testing import CliRunner, Result
 
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.artifacts.weights import read_weights, whole_model_roles
-from fedbus.tools.analysis.run_model import RunModel
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
+from fedbus.models.run_model import RunModel
 
 
 def model_of(artifacts: Path) -> RunModel:

@@ -10,8 +10,8 @@ import pytest
 from pydantic._internal import _fields
 
 from fedbus.bus.recording.files import RecordingContent
-from fedbus.tools.exports.exporter import Exporter, exporter, settled
-from fedbus.tools.views.run import RunView
+from fedbus.reports.exports.exporter import Exporter, exporter, settled
+from fedbus.runs.views.run import RunView
 
 foreign = pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")
 """Ignores warnings of trackers' own code."""

@@ -24,8 +24,8 @@ from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.payload import Payload, payloads
 from fedbus.bus.schemas.subjects import address, event_subject
 from fedbus.bus.schemas.values import Ref
+from fedbus.simulation.round_data import Vector
 from fedbus.testing import simulate
-from fedbus.tools.simulation.round_data import Vector
 from tests.support.builders import ref_of
 
 Json = dict[str, Any]

@@ -14,7 +14,7 @@ import pytest
 from huggingface_hub import close_session, snapshot_download
 from huggingface_hub.errors import HfHubHTTPError, LocalEntryNotFoundError
 
-from fedbus.tools.exports.trackers import causes_of
+from fedbus.reports.exports.trackers import causes_of
 from tests.conftest import MACHINE_CERTIFICATES
 
 _FILES = ("*.json", "*.md", "*.txt", "model*.safetensors")

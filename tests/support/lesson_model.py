@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
-from fedbus.tools.lesson import model_folder
+from fedbus.lesson import model_folder
 from tests.conftest import BuiltOnce
 from tests.support.hub import hub_model
 
@@ -28,8 +28,8 @@ def only_for(*things: int) -> Iterator[None]:
 def fedbus_only_for(things: int) -> tuple[str, ...]:
     """Return a ``fedbus`` command for which a folder is complete with the artifacts for this number of things."""
     program = f"""
-from fedbus.tools.cli.main import main
-from fedbus.tools.lesson import model_folder
+from fedbus.cli.main import main
+from fedbus.lesson import model_folder
 model_folder._FOLDERS = {{{things}: model_folder._FOLDERS[{things}]}}
 main()
 """

@@ -10,10 +10,10 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.agents.core.rounds.task_specs import round_spec
-from fedbus.tools.own_code.model import write_initial
-from fedbus.tools.own_code.source import code_digest
-from fedbus.tools.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Vector
-from fedbus.tools.sites.opening import open_learner
+from fedbus.own_code.model import write_initial
+from fedbus.own_code.source import code_digest
+from fedbus.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Vector
+from fedbus.sites.opening import open_learner
 from tests.support.builders import BASE_REF, config, run_started
 from tests.support.pypi import install_from_pypi
 

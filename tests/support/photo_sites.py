@@ -21,7 +21,7 @@ from fedbus.artifacts.encoders.graph import encoder_graph
 from fedbus.artifacts.encoders.siglip_layers import image_encoder
 from fedbus.artifacts.siglip.files import SiglipFiles
 from fedbus.artifacts.siglip.texts import embed_texts
-from fedbus.tools.sites.photos.review_page import list_file
+from fedbus.sites.photos.review_page import list_file
 from tests.support.tiny_siglip import SIDE, WIDTH, write_siglip
 
 CLASSES = ("red", "lime", "blue")

@@ -14,13 +14,13 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.artifacts.fit_manifest import StudyManifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.data.sites.summary import Summary
+from fedbus.preparing.statistics.fit_start import model_file
+from fedbus.sites.learner import LocalTask, SiteRun, SiteSetup
+from fedbus.sites.opening import first_summary, open_learner, participant_with
+from fedbus.sites.study_request import SiteTerms, run_request
+from fedbus.statistics.plans.reading import checked_plan
 from fedbus.statistics.studies.fit import StudyFit
 from fedbus.statistics.studies.model import first_model
-from fedbus.tools.plans.reading import checked_plan
-from fedbus.tools.run_control.fit_start import model_file
-from fedbus.tools.sites.learner import LocalTask, SiteRun, SiteSetup
-from fedbus.tools.sites.opening import first_summary, open_learner, participant_with
-from fedbus.tools.sites.study_request import SiteTerms, run_request
 from tests.support.builders import ANY_REF
 from tests.support.resolving import resolve_choices
 

@@ -17,16 +17,16 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, SchemaFile
+from fedbus.preparing.sites.site_model import dataset_fields
+from fedbus.preparing.statistics.fit_start import write_fit
+from fedbus.sites.budget import RowBudget
+from fedbus.sites.learner import SiteRun, SiteSetup
+from fedbus.sites.opening import open_learner, participant_with
 from fedbus.statistics.fits.formula import formula_of
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.noisy.fit import state_of
 from fedbus.statistics.fits.noisy_schedule import ROUNDS
 from fedbus.statistics.fits.noisy_state import Features, NoisyPredictor, NoisyState
-from fedbus.tools.run_control.fit_start import write_fit
-from fedbus.tools.sites.budget import RowBudget
-from fedbus.tools.sites.learner import SiteRun, SiteSetup
-from fedbus.tools.sites.opening import open_learner, participant_with
-from fedbus.tools.starting.site_model import dataset_fields
 from tests.support.builders import ANY_REF
 from tests.support.resolving import resolve_choices
 

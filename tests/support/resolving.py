@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from fedbus.agents.core.schemas.setting_tables import Settings
-from fedbus.tools.run_control.parsing import parse_draft
-from fedbus.tools.run_control.resolving import PreparedRun, resolve, resolve_and_check
+from fedbus.requests.parsing import parse_draft
+from fedbus.requests.resolving import PreparedRun, resolve, resolve_and_check
 
 
 def resolve_settings(content: Settings, folder: Path, where: str = "settings") -> PreparedRun:

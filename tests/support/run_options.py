@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.run_settings import prepared_run
-from fedbus.tools.cli.shared.options import given_options
-from fedbus.tools.cli.shared.run_options import print_defaults, request_of
-from fedbus.tools.run_control.counts import convert_counts
-from fedbus.tools.run_control.resolving import PreparedRun, resolve_and_check
-from fedbus.tools.starting.listener import PreparationListener
-from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import RunRequest
+from fedbus.api.run_settings import prepared_run
+from fedbus.cli.shared.options import given_options
+from fedbus.cli.shared.run_options import print_defaults, request_of
+from fedbus.preparing.listener import PreparationListener
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.requests.counts import convert_counts
+from fedbus.requests.request import RunRequest
+from fedbus.requests.resolving import PreparedRun, resolve_and_check
 
 
 def config_of_options(**options: Any) -> RunConfig:

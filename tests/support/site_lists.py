@@ -14,11 +14,11 @@ import pytest
 
 from fedbus.agents.core.labels.caption_teacher import CaptionTeacher
 from fedbus.bus.process.tasks import background
-from fedbus.tools.review.photos import photo_id, thumbnail_of
-from fedbus.tools.run_control.run_labels import LabelledPhoto
-from fedbus.tools.sites.photos.collection import Collection
-from fedbus.tools.sites.photos.review_page import serve_review
-from fedbus.tools.sites.photos.sided_photos import Photos
+from fedbus.labels.photos import photo_id, thumbnail_of
+from fedbus.labels.run_labels import LabelledPhoto
+from fedbus.sites.photos.collection import Collection
+from fedbus.sites.photos.review_page import serve_review
+from fedbus.sites.photos.sided_photos import Photos
 from tests.support.label_lists import CLASSES, grouped_photos
 
 TRAINING = 30

@@ -2,7 +2,7 @@
 
 from fedbus.agents.core.schemas.events import RoundStarted, UserEvaluated, UserJoined
 from fedbus.agents.core.schemas.results import Score
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.run import RunView
 from tests.support.builders import ANY_REF, RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.vectors.view_case import closed, published
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA
 from fedbus.data.dataset import load_dataset, write_dataset
-from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.requests.sources import RunSources
 
 EVERY = 20
 """Keep every 20th of the 2,000 shipped held-out images."""

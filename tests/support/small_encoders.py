@@ -12,7 +12,7 @@ import torch
 from numpy.typing import NDArray
 from transformers import AutoModel, Dinov2Config, Dinov2Model, SiglipConfig, SiglipModel
 
-from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.preparing.models.pretrained import build_pretrained
 from tests.conftest import BuiltOnce
 
 ENCODERS = ("dinov2", "siglip")

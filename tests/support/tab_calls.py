@@ -23,8 +23,8 @@ from fedbus.agents.labeller.classifiers import open_classifier
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.class_sums.taught import TaughtSums
 from fedbus.data.class_descriptions import DescribedClasses
-from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
-from fedbus.tools.sites.tab.calls import Calls
+from fedbus.preparing.models.pretrained import build_pretrained
+from fedbus.sites.tab.calls import Calls
 from tests.support.builders import config, ref_of, run_started
 from tests.support.photo_sites import CLASSES
 

@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.preparing.models.pretrained import build_pretrained
 from tests.conftest import BuiltOnce
 
 CLASSES = ("meet", "prize", "won")

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.tools.analysis.verify import Problem, verify_recording
+from fedbus.replays.verify import Problem, verify_recording
 
 
 def problems_of(events: Iterable[Stored], objects: dict[str, bytes]) -> list[Problem]:

@@ -22,10 +22,10 @@ from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.api.run_settings import request_of
 from fedbus.bus.process.tasks import background
-from fedbus.run_settings import request_of
-from fedbus.tools.run_control.run_setup import begin_run
-from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.starting.begin import begin_run
 
 
 async def start_visitor_run(bus, run: str, visitors, *, model=None, **settings) -> RunStarted:

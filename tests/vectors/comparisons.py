@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from fedbus.agents.core.learning.rivals import Ranked, restricted_accuracy
-from fedbus.tools.views.comparison import Comparison, gains_in_words, shortfall_of
-from fedbus.tools.views.label_doubts import ClassCount, label_doubts
+from fedbus.runs.views.comparison import Comparison, gains_in_words, shortfall_of
+from fedbus.runs.views.label_doubts import ClassCount, label_doubts
 
 EVEN = [ClassCount("rose", 210, 200), ClassCount("tulip", 190, 200)]
 LOPSIDED = [ClassCount("rose", 85, 25), ClassCount("tulip", 24, 25), ClassCount("lily", 7, 25)]

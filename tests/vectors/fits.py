@@ -6,9 +6,9 @@ from typing import Any
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS, Effect, FitResult, RowsDescription
-from fedbus.tools.analysis.fit_tables import coefficients_table
-from fedbus.tools.analysis.result_table import as_csv
-from fedbus.tools.views.run import RunView
+from fedbus.result_tables.typed import as_csv
+from fedbus.runs.views.run import RunView
+from fedbus.statistics.fit_tables import coefficients_table
 from tests.support.builders import RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, evaluated, published, update
 

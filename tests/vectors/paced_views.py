@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.run import RunView
 from tests.support.builders import RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, published, update
 

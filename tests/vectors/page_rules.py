@@ -14,9 +14,9 @@ from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.chance import shown_change, verdict_on, whole_points_text
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, REGRESSION
-from fedbus.tools.views.classes import rare_classes
-from fedbus.tools.views.doubts import unbeaten_guess
-from fedbus.tools.views.pace import about
+from fedbus.runs.views.classes import rare_classes
+from fedbus.runs.views.doubts import unbeaten_guess
+from fedbus.runs.views.pace import about
 from tests.support.builders import config
 
 KINDS = (DEFAULT_TASK_TYPE, "vectors", REGRESSION)

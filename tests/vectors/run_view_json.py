@@ -16,11 +16,11 @@ from typing import Any, get_args
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import best_json
 from fedbus.agents.core.views.result import RunResult
-from fedbus.tools.analysis.report.build import visitors_report
-from fedbus.tools.views.agreement import agreement_of
-from fedbus.tools.views.privacy import privacy_of
-from fedbus.tools.views.round import RoundView, TaskState, TaskView
-from fedbus.tools.views.run import ClientView, LabelsView, RunView
+from fedbus.reports.build import visitors_report
+from fedbus.runs.views.agreement import agreement_of
+from fedbus.runs.views.privacy import privacy_of
+from fedbus.runs.views.round import RoundView, TaskState, TaskView
+from fedbus.runs.views.run import ClientView, LabelsView, RunView
 
 Json = dict[str, Any]
 

@@ -27,7 +27,7 @@ from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score, Unse
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, LabellingSpec
 from fedbus.agents.core.schemas.side_by_side import SideBySide, pooled_side_by_side
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.run import RunView
 from tests.conftest import SMALL_RUN
 from tests.support.asynchronous_run import World, simulate
 from tests.support.builders import ANY_REF, BASE_REF, RUN, assigned, config, labelled, planned, run_started

@@ -14,8 +14,8 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.views.user_results import NoUserResultsError, user_results
-from fedbus.tools.views.user_statistics import summary_of
+from fedbus.runs.views.user_results import NoUserResultsError, user_results
+from fedbus.runs.views.user_statistics import summary_of
 from tests.support.builders import (
     ANY_REF,
     BASE_REF,

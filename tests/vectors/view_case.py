@@ -26,8 +26,8 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Score
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.tools.views.pace import time_left
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.pace import time_left
+from fedbus.runs.views.run import RunView
 from tests.support.builders import (
     ANY_REF,
     BASE_REF,

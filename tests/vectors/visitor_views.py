@@ -10,7 +10,7 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec, RoundPrivacy, 
 from fedbus.agents.core.schemas.results import LARGEST_COUNT, blank_metrics
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec, place_name
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.run import RunView
 from tests.support.builders import ANY_REF, BASE_REF, RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, evaluated, published, update
 

@@ -9,10 +9,10 @@ from importlib import import_module
 from PIL import Image
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.tools.system.fork_server import PRELOADED
+from fedbus.system.fork_server import PRELOADED
 from tests.support import shared_sessions
 
-COMMANDS = "fedbus.tools.cli"
+COMMANDS = "fedbus.cli"
 IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore2", "fedbus.agents.helper.service", "pandas")
 """Modules that many commands and agents import only when they need them."""
 

@@ -30,7 +30,7 @@ FOR_OWNERS = {"data": "data labels review", "model": "model predict"}
 
 
 def output_of(line: str) -> tuple[object, str]:
-    from fedbus.tools.cli.main import main
+    from fedbus.cli.main import main
 
     sys.argv = ["fedbus", *line.split()]
     output = io.StringIO()
@@ -40,8 +40,8 @@ def output_of(line: str) -> tuple[object, str]:
 
 
 def check_each_command_works_or_names_wsl() -> None:
-    from fedbus.tools.cli import main
-    from fedbus.tools.cli.sites import site
+    from fedbus.cli import main
+    from fedbus.cli.sites import site
 
     commands = {name for names in main.COMMANDS.values() for name in names} - {"site", *FOR_OWNERS}
     commands |= {f"site {name}" for names in site.COMMANDS.values() for name in names}
@@ -174,8 +174,8 @@ def check_an_archive_writes_only_files_in_its_folder() -> None:
 
 
 def check_own_code_ends_with_its_workers() -> None:
-    from fedbus.tools.own_code.process import CodeProcess
-    from fedbus.tools.own_code.source import read_source
+    from fedbus.own_code.process import CodeProcess
+    from fedbus.own_code.source import read_source
 
     Path("study.py").write_text(
         "import pathlib, subprocess, sys\n"

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.bus.process.site_packages import package_of
-from fedbus.tools.own_code import child
+from fedbus.own_code import child
 from tests.commands.conftest import ROOT
 from tests.unit.bus.process.test_site_packages import imports_of_sites
 

@@ -9,7 +9,7 @@ Doubles = NDArray[np.float64]
 
 
 class Matrices:
-    """Uses numpy. ``fedbus.tools.sites.tab.simd_matrices`` has the subclass for a tab."""
+    """Uses numpy. ``fedbus.sites.tab.simd_matrices`` has the subclass for a tab."""
 
     has_independent_columns = False
     """Whether a column of a product has the same bits, whichever other columns are computed with it."""

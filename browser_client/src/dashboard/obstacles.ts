@@ -1,4 +1,4 @@
-/** Reads the gateway's diagnosis (fedbus/tools/status). The page itself only notices a gateway that does not answer. */
+/** Reads the gateway's diagnosis (fedbus/status). The page itself only notices a gateway that does not answer. */
 import { FAULTS, type Obstacle } from '../schemas/generated/gateway';
 
 export const NO_GATEWAY: Obstacle = {

@@ -2,7 +2,7 @@
  * Says what a model has learned from a labeller.
  *
  * The result of a run with a labeller is its best trained model, which is compared with the base model on groups of
- * photos. The run's page and its download are about this model. Mirrors fedbus/tools/views/agreement.py.
+ * photos. The run's page and its download are about this model. Mirrors fedbus/runs/views/agreement.py.
  */
 import { isIndependent, type ScoredRound } from './best';
 import type { DataOf } from './entry';

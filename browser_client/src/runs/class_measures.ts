@@ -1,6 +1,6 @@
 /**
  * Measures each class of a classifier from its confusion matrix: precision, recall, F1, AUC, and whether it is rare.
- * Mirrors agents/core/learning/class_measures.py and fedbus/tools/views/classes.py.
+ * Mirrors agents/core/learning/class_measures.py and fedbus/runs/views/classes.py.
  */
 import { RARE_SHARE, SHOWN_RARE_CLASSES } from '../schemas/generated/results';
 import { traitsOf } from './contents';

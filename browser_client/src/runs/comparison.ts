@@ -1,6 +1,6 @@
 /**
  * Compares a model that a labeller has taught with the results that need no training, and puts that into words.
- * Mirrors fedbus/tools/views/comparison.py.
+ * Mirrors fedbus/runs/views/comparison.py.
  */
 import {
   ADVICE_ON_LABELS,

@@ -2,7 +2,7 @@
  * Counts the bytes and seconds that the rounds of a run cost.
  *
  * Users upload their updates and download the model. Some strategies add a state for each user, and SCAFFOLD adds a
- * control variate. Examples, rejected updates and one-time downloads do not count. Mirrors fedbus/tools/views/cost.py.
+ * control variate. Examples, rejected updates and one-time downloads do not count. Mirrors fedbus/runs/views/cost.py.
  */
 import { encodedSize } from '../training/encoding';
 import type { DataOf, KnownEvent } from './entry';

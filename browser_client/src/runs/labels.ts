@@ -1,4 +1,4 @@
-/** Counts the labels of the users' examples. Mirrors `LabelsView` in fedbus/tools/views/run.py. */
+/** Counts the labels of the users' examples. Mirrors `LabelsView` in fedbus/runs/views/run.py. */
 import type { DataOf } from './entry';
 
 export interface LabelCounts {

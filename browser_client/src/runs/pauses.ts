@@ -1,4 +1,4 @@
-/** Tells a round's working time from its pauses. fedbus/tools/views/pauses.py has the same rules, and explains them. */
+/** Tells a round's working time from its pauses. fedbus/runs/views/pauses.py has the same rules, and explains them. */
 import {
   RECURRING,
   SHORTEST_FIRST_PAUSE_S,

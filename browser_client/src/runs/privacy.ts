@@ -1,5 +1,5 @@
 /**
- * Works out what a protected run does and does not promise. Mirrors fedbus/tools/views/privacy.py, but takes noise and
+ * Works out what a protected run does and does not promise. Mirrors fedbus/runs/views/privacy.py, but takes noise and
  * planned ε from the helpers' statements instead of computing them.
  */
 import { epsilonOf } from '../privacy/epsilon';

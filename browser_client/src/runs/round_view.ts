@@ -6,7 +6,7 @@
  *
  * In an asynchronous run, a round does not wait for slow tasks, whose "late" updates count in a later round.
  *
- * Mirrors fedbus/tools/views/round.py, and agents/core/rounds/state.py for the rules on which updates count.
+ * Mirrors fedbus/runs/views/round.py, and agents/core/rounds/state.py for the rules on which updates count.
  */
 import { NO_FAULT } from '../schemas/generated/constants';
 import {

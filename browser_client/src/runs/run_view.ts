@@ -2,7 +2,7 @@
  * Derives the state of a run from its events and from the live progress of its clients.
  *
  * `Playback` applies each event with `foldEvent`, and pages read the resulting `RunView`. Mirrors
- * fedbus/tools/views/run.py, whose field names it keeps. Both must produce the views in tests/vectors/run_views.json.
+ * fedbus/runs/views/run.py, whose field names it keeps. Both must produce the views in tests/vectors/run_views.json.
  *
  * A round is first requested (`started_at`), and then planned (`planned_at`), which assigns its tasks. Its `model` is
  * null until the new one is published.

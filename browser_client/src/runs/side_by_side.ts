@@ -1,6 +1,6 @@
 /**
  * Gathers what the sites of a run with a teacher have measured of one model, beside the teacher and their own models.
- * Mirrors fedbus/tools/views/side_by_side.py.
+ * Mirrors fedbus/runs/views/side_by_side.py.
  */
 import type { PooledSideBySide, SideBySide } from '../schemas/generated/events';
 import type { RunView } from './run_view';

@@ -25,7 +25,7 @@ export function newRealUser(user: string): RealUser {
 
 /**
  * Record a site's `user.joined`. With `mayGrow`, the run expects its number of examples to change.
- * Mirrors fedbus/tools/views/real_user.py.
+ * Mirrors fedbus/runs/views/real_user.py.
  */
 export function joinUser(user: RealUser, data: UserJoined, mayGrow = false): void {
   user.joined = data;

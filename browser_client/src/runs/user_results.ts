@@ -8,7 +8,7 @@
  *
  * Users have personal models if some layers stay their own (`training.personal`), or with the method Ditto.
  *
- * Mirrors fedbus/tools/views/user_results.py. Both must produce the results in tests/vectors/user_results.json.
+ * Mirrors fedbus/runs/views/user_results.py. Both must produce the results in tests/vectors/user_results.json.
  */
 import type { Check } from '../schemas/checks';
 import { UpdateSubmitted } from '../schemas/generated/events';

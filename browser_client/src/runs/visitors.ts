@@ -4,7 +4,7 @@
  * A visitor judges the model's predictions, and corrects the wrong ones. Nobody can verify the reported numbers.
  *
  * Masked updates contain no such numbers, so `has.user_figures` is false. Each model then comes with a noisy mean
- * accuracy instead. Mirrors fedbus/tools/views/visitors.py.
+ * accuracy instead. Mirrors fedbus/runs/views/visitors.py.
  */
 import { MOST_POOLS, POOLED_EXAMPLES } from '../schemas/generated/results';
 import type { RunContents } from './contents';

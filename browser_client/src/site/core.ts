@@ -1,6 +1,6 @@
 /**
  * The mathematics and the privacy rules of a site. They are those of a Python site, and run in Python in this tab:
- * `fedbus/tools/sites/tab/`. Python keeps only what it was given since `open`, and stores nothing.
+ * `fedbus/sites/tab/`. Python keeps only what it was given since `open`, and stores nothing.
  *
  * Call `open`, then `add` for all photos, then `list`. Call the last two again when photos come.
  */

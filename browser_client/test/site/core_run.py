@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.agents.core.labels.teacher_file import teacher_bytes
-from fedbus.tools.sites.photos.sketches import SKETCH_SIZE
+from fedbus.sites.photos.sketches import SKETCH_SIZE
 from tests.support.photo_sites import CLASSES, write_teacher
 from tests.support.tab_calls import COORDINATOR, SITE, START_ID, Tab, TaughtRun
 

@@ -13,9 +13,9 @@ from fedbus.agents.runtime.crash_points import AGGREGATOR, SHARING_POINTS
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.replays.replay import replay_run
+from fedbus.replays.verify import verify_run
+from fedbus.starting.begin import start_run
 from tests import warm_python
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
 from tests.broker.aggregator.at_work import (

@@ -15,7 +15,7 @@ from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.audit import AUDIT_STREAM, KEPT_ENTRIES, AuditEntry
-from fedbus.tools.run_control.accountability import read_audit_trail
+from fedbus.coordinator.accountability import read_audit_trail
 
 READ = AuditEntry(action="read", token="busy", sites=("lyon",))
 WITHDRAWAL = AuditEntry(action="withdrew", by="root", sites=("lyon",))

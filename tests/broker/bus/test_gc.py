@@ -37,7 +37,7 @@ from fedbus.bus.objects.store import FRESH_S, ObjectStore
 from fedbus.bus.recording.files import record
 from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
 from tests.broker.bus.conftest import nats_client, plant
 from tests.support.builders import config, labelled, planned, run_started
 

@@ -16,7 +16,7 @@ from fedbus.bus.recording.files import record
 from fedbus.bus.schemas.buckets import BUCKETS, SITE_RESULTS, UPDATES, stream_of
 from fedbus.bus.schemas.payload import OPERATOR, READER
 from fedbus.bus.schemas.subjects import event_subject, events_of
-from fedbus.tools.run_control.run_lookup import events_so_far
+from fedbus.runs.lookup import events_so_far
 from tests.broker.bus.test_permissions import logged_in
 from tests.commands.conftest import ROOT
 from tests.support.builders import ref_of, submitted

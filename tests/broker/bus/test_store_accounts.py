@@ -12,7 +12,7 @@ from fedbus.bus.broker.accounts import authorization, new_passwords, single_acco
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster
 from fedbus.bus.broker.stream_setup import account_of
 from fedbus.bus.client import Bus
-from fedbus.tools.system.migration.folder import open_store
+from fedbus.system.migration.folder import open_store
 from tests.broker.bus.test_usual_tools import STREAM_NAMES, logged_in, restore, snapshot
 from tests.conftest import wait_for
 

@@ -16,7 +16,7 @@ from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import ensure_topology
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError, JetStreamMissingError, NoStreamsError
-from fedbus.tools.system.own_server import ACCOUNT_CONFIG, write_logins
+from fedbus.system.own_server import ACCOUNT_CONFIG, write_logins
 from tests.broker.bus.conftest import any_server, nats_client
 
 NAMES = ("EVENTS", "DLQ", "OBJ_objects", "TOKENS", "DELETIONS")

@@ -18,7 +18,7 @@ from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ServerStar
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, OBJECT_STREAM, events_of
 from fedbus.bus.stream.event_reader import EventReader
-from fedbus.tools.analysis.verify import verify_runs
+from fedbus.replays.verify import verify_runs
 from tests.chaos.torn import leader_of
 from tests.conftest import wait_for
 

@@ -19,8 +19,8 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, events_of_type
-from fedbus.tools.dashboard.routes import with_dashboard
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.dashboard.routes import with_dashboard
+from fedbus.starting.begin import start_run
 from tests.broker.commands import run_command
 from tests.broker.test_telemetry import agent
 from tests.chaos.system import small

@@ -16,7 +16,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.starting.begin import start_run
 from tests.conftest import wait_for
 from tests.support.builders import ANY_REF, config
 from tests.support.small_data import sources

@@ -42,8 +42,8 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.bus.schemas.tokens import Role, TokenLimits, new_token
 from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.dashboard.routes import with_dashboard
 from fedbus.data.user_dataset import encode_examples
-from fedbus.tools.dashboard.routes import with_dashboard
 from tests.conftest import wait_for
 from tests.support.builders import config, planned, run_started
 

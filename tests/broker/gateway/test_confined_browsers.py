@@ -13,14 +13,14 @@ import pytest_asyncio
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.bus.client import Bus
-from fedbus.tools.cli.server.client_list import ask_for_clients
-from fedbus.tools.system import browser_joining, chromium
-from fedbus.tools.system.browser_joining import BrowserNotJoinedError
-from fedbus.tools.system.processes import Command, supervisor
-from fedbus.tools.system.snaps import snap_folder
+from fedbus.cli.server.client_list import ask_for_clients
+from fedbus.system import browser_joining, chromium
+from fedbus.system.browser_joining import BrowserNotJoinedError
+from fedbus.system.processes import Command, supervisor
+from fedbus.system.snaps import snap_folder
 from tests.broker.gateway.conftest import Gateway, granted, serving
 from tests.conftest import wait_for
-from tests.unit.tools.system.test_chromium import fake_browser
+from tests.unit.system.test_chromium import fake_browser
 
 CONFINED = f"""
 for word; do

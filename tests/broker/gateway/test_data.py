@@ -25,9 +25,9 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.coordinator.deletion.removal import delete_run
+from fedbus.dashboard.data_folder import DataFolder, UploadsUnavailableError
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.dashboard.data_folder import DataFolder, UploadsUnavailableError
-from fedbus.tools.run_control.deletion.removal import delete_run
 from tests.broker.gateway.conftest import JOIN, Gateway, granted, reading, serving
 from tests.conftest import wait_for
 from tests.unit.data.formats.test_child_process import DEEP_KEY

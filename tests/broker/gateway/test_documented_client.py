@@ -29,8 +29,8 @@ from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
-from fedbus.tools.dashboard.routes import with_dashboard
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.dashboard.routes import with_dashboard
+from fedbus.starting.begin import start_run
 from tests.broker.agents_at_work import events, of, running, small, until_event, until_events
 from tests.broker.gateway import documented_client
 from tests.broker.gateway.conftest import DEADLINE_S

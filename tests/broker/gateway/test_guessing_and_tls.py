@@ -23,8 +23,8 @@ from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import Role, TokenRecord, new_token
-from fedbus.tools.cli.server.client_list import ask_for_clients
-from fedbus.tools.dashboard.routes import with_dashboard
+from fedbus.cli.server.client_list import ask_for_clients
+from fedbus.dashboard.routes import with_dashboard
 from tests.broker.gateway.conftest import JOIN, granted, id_of, reading, refused, serving, talking
 from tests.broker.gateway.test_client import ScriptedTrainer, submitted
 from tests.conftest import wait_for

@@ -21,9 +21,9 @@ from fedbus.agents.gateway.service import running_gateway
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, HostUnusableError, PortTakenError
 from fedbus.bus.objects.bucket import meta_subject
+from fedbus.dashboard.routes import with_dashboard
 from fedbus.data.tables.schema import ClassLabel, Scaling, TableSchema
 from fedbus.data.user_dataset import encode_examples
-from fedbus.tools.dashboard.routes import with_dashboard
 from tests.broker.gateway.conftest import (
     JOIN,
     LABELS,

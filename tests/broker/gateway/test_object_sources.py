@@ -21,7 +21,7 @@ from fedbus.bus.objects.bucket import CHUNK_BYTES
 from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.analysis.replay.recorded import find_object
+from fedbus.replays.recorded import find_object
 from tests.broker.bus.conftest import plant
 from tests.broker.gateway.conftest import Gateway, readiness, serving
 

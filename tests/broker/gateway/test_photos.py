@@ -12,7 +12,7 @@ import pytest
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.preparing.models.pretrained import DEFAULT_MODEL
 from tests.broker.gateway.conftest import JOIN, granted, reading, serving
 from tests.broker.gateway.test_data import prepared, upload
 from tests.support.tiny_siglip import write_siglip

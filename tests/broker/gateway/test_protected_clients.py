@@ -47,8 +47,8 @@ from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.dashboard.routes import with_dashboard
-from fedbus.tools.run_control.run_setup import start_run
+from fedbus.dashboard.routes import with_dashboard
+from fedbus.starting.begin import start_run
 from tests.broker.agents_at_work import events, of, running, until_event, until_events
 from tests.broker.gateway.conftest import JOIN
 from tests.broker.gateway.documented_protection import ProtectedClient, RunRefused, checked_statements, masked

@@ -14,9 +14,9 @@ from fedbus.agents.client.runner import Client
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.bus.process.tasks import background
-from fedbus.tools.cli.server.client_list import ask_for_clients
-from fedbus.tools.cli.server.clients import reach
-from fedbus.tools.cli.shared.gateway_address import address_of
+from fedbus.cli.server.client_list import ask_for_clients
+from fedbus.cli.server.clients import reach
+from fedbus.cli.shared.gateway_address import address_of
 from tests.broker.gateway.conftest import Gateway, granted
 from tests.conftest import wait_for
 from tests.unit.agents.client.test_verdicts import ImmediateTrainer

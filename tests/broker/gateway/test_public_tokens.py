@@ -16,9 +16,9 @@ from fedbus.agents.core.schemas.events import ModelPublished, RunStarted, Update
 from fedbus.agents.runtime.public_runs import missing_defence
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import id_of, new_token
+from fedbus.coordinator.accountability import store_token
 from fedbus.data.dataset import load_dataset, write_dataset
-from fedbus.tools.run_control.accountability import store_token
-from fedbus.tools.run_control.public_tokens import UndefendedRunError
+from fedbus.runs.public_tokens import UndefendedRunError
 from tests.broker.gateway import test_visitors
 from tests.broker.gateway.conftest import granted, serving, talking
 from tests.support.small_data import few_held_out

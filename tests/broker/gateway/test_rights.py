@@ -31,8 +31,8 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import payloads
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.dashboard import downloads
-from fedbus.tools.dashboard.routes import with_dashboard
+from fedbus.dashboard import downloads
+from fedbus.dashboard.routes import with_dashboard
 from generators.gateway_routes import routes
 from tests.broker.gateway.conftest import DEADLINE_S, JOIN, Talk, feed, readiness
 from tests.broker.gateway.rights_world import REASON, SCORE, FullRun, config_with, fields_with_objects

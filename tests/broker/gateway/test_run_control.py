@@ -26,9 +26,9 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.tokens import operators_token
-from fedbus.tools.dashboard.invitations import reachable
-from fedbus.tools.dashboard.routes import with_dashboard
-from fedbus.tools.dashboard.settings_form import as_command, fields, read_form
+from fedbus.dashboard.invitations import reachable
+from fedbus.dashboard.routes import with_dashboard
+from fedbus.dashboard.settings_form import as_command, fields, read_form
 from tests.broker.gateway.conftest import JOIN, METRICS, Gateway, granted, reading, serving, talking, update
 from tests.conftest import wait_for
 from tests.support.builders import RUN, config, run_started
@@ -272,8 +272,8 @@ async def test_an_update_from_a_clients_own_examples_is_accepted_without_predict
 def test_the_command_for_a_form_starts_the_same_run(monkeypatch: pytest.MonkeyPatch) -> None:
     from typer.testing import CliRunner
 
-    from fedbus.tools.cli.main import app
-    from fedbus.tools.cli.runs import runs
+    from fedbus.cli.main import app
+    from fedbus.cli.runs import runs
 
     started: list[Any] = []
 

@@ -16,7 +16,7 @@ from fedbus.agents.gateway.transport.access import Access
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import MAX_ORIGINS, id_of, new_token
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
 from tests.broker.gateway.conftest import granted, reading, serving, talking
 from tests.broker.gateway.test_other_origins import ALLOW, ASKING, DEFENDED, FROM_ELSEWHERE, FROM_SHOP, SHOP
 from tests.conftest import wait_for

@@ -23,7 +23,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import token_subject
 from fedbus.bus.schemas.tokens import Role, TokenLimits, new_token
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
 from tests.broker.gateway.conftest import DEADLINE_S, JOIN, granted, id_of, reading, refused, serving, talking, update
 from tests.broker.gateway.test_client import ScriptedTrainer
 from tests.conftest import wait_for

@@ -23,7 +23,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.schemas.tokens import TokenRecord, new_token
 from fedbus.bus.schemas.values import Ref
-from fedbus.tools.dashboard.routes import with_dashboard
+from fedbus.dashboard.routes import with_dashboard
 from tests.broker.gateway.conftest import (
     JOIN,
     LABELS,

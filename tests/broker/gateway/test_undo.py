@@ -43,18 +43,18 @@ from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.class_sums import memory
-from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf
-from fedbus.tools.cli.main import app
-from fedbus.tools.cli.watching.event_lines import log_line
-from fedbus.tools.run_control import undo
-from fedbus.tools.run_control.accountability import read_audit_trail
-from fedbus.tools.run_control.from_run import successor_of
-from fedbus.tools.run_control.parsing import RunFileError
-from fedbus.tools.run_control.run_commands import RoundRefusedError, cancel_run
-from fedbus.tools.run_control.run_models import find_models
-from fedbus.tools.run_control.run_setup import begin_run
-from fedbus.tools.run_control.undo import go_back, removable_visitors, take_out
-from fedbus.tools.views.run import RunView
+from fedbus.cli.main import app
+from fedbus.cli.watching.event_lines import log_line
+from fedbus.coordinator.accountability import read_audit_trail
+from fedbus.replays.what_if import OtherAggregation, WhatIf
+from fedbus.requests.parsing import RunFileError
+from fedbus.runs import undo
+from fedbus.runs.models import find_models
+from fedbus.runs.steering import RoundRefusedError, cancel_run
+from fedbus.runs.undo import go_back, removable_visitors, take_out
+from fedbus.runs.views.run import RunView
+from fedbus.starting.begin import begin_run
+from fedbus.starting.from_run import successor_of
 from tests.broker.commands import run_command
 from tests.broker.gateway import test_visitor_store, test_visitors
 from tests.broker.gateway.test_visitor_store import prune, replayed

@@ -21,8 +21,8 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.gateway_connection import SHOWN_CHARACTERS, OtherVersionError
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.run_control.gateway_bus import GatewayBus
-from fedbus.tools.run_control.site_lookup import site_states
+from fedbus.coordinator.site_lookup import site_states
+from fedbus.runs.gateway_bus import GatewayBus
 from tests.broker.gateway.conftest import Gateway, Talk, granted, reading, serving
 from tests.conftest import wait_for
 

@@ -25,14 +25,14 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.payload import GC
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.analysis.replay.recorded import recorded_start
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.summary_recording import record_run
-from fedbus.tools.analysis.what_if import OtherAggregation, WhatIf, aggregate_again
-from fedbus.tools.cli.main import app
-from fedbus.tools.run_control.run_models import ModelUnknownError, find_models
-from fedbus.tools.run_control.undo import go_back
-from fedbus.tools.system import pruning
+from fedbus.cli.main import app
+from fedbus.replays.recorded import recorded_start
+from fedbus.replays.replay import replay_run
+from fedbus.replays.summary_recording import record_run
+from fedbus.replays.what_if import OtherAggregation, WhatIf, aggregate_again
+from fedbus.runs.models import ModelUnknownError, find_models
+from fedbus.runs.undo import go_back
+from fedbus.system import pruning
 from tests.broker.gateway import test_visitors
 from tests.chaos.system import chaos_system, events_so_far
 from tests.conftest import wait_for

@@ -27,9 +27,9 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.tools.analysis.verify import verify_run
-from fedbus.tools.run_control.run_models import ModelUnknownError
-from fedbus.tools.run_control.undo import go_back
+from fedbus.replays.verify import verify_run
+from fedbus.runs.models import ModelUnknownError
+from fedbus.runs.undo import go_back
 from tests.browser.system import System, whole_system
 from tests.conftest import wait_for
 from tests.support.visitors import Visitor, start_visitor_run

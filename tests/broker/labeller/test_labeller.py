@@ -29,9 +29,9 @@ from fedbus.bus.schemas.subjects import events_of, events_of_type
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.user_dataset import decode_examples, encode_examples
-from fedbus.tools.run_control.data_checks import DataMismatchError
-from fedbus.tools.run_control.run_setup import start_run
-from fedbus.tools.run_control.run_sources import RunObjects, RunSources
+from fedbus.preparing.checks.data_checks import DataMismatchError
+from fedbus.requests.sources import RunObjects, RunSources
+from fedbus.starting.begin import start_run
 from tests.conftest import wait_for
 from tests.support.builders import config
 from tests.support.small_data import sources

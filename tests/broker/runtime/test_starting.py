@@ -18,7 +18,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, events_of_type
-from fedbus.tools.run_control.run_setup import RunNameTakenError, check_free
+from fedbus.starting.begin import RunNameTakenError, check_free
 from tests.conftest import wait_for
 from tests.support.builders import config, run_started
 

@@ -32,7 +32,7 @@ from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import ImageModel, load_base
 from fedbus.artifacts.weights import Weights, read_weights
-from fedbus.tools.analysis.model_comparison import open_exported
+from fedbus.models.comparison import open_exported
 from tests.unit.artifacts.zoo import hugging_face
 
 MODES = ("lora:2", "head", "last-1", "full")

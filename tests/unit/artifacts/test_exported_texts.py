@@ -18,8 +18,8 @@ from transformers import AutoModel, AutoModelForSequenceClassification, BertConf
 from fedbus.artifacts.exported.web_files import web_graph
 from fedbus.artifacts.sources.text_models import load_text_classifier
 from fedbus.data.tokens import PADDING, TOKENIZER_NAME, open_tokenizer
-from fedbus.tools.analysis.model_export import INFERENCE, write_model
-from fedbus.tools.analysis.run_model import ExportFormat
+from fedbus.models.export import INFERENCE, write_model
+from fedbus.models.run_model import ExportFormat
 from tests.support.exported_models import model_of
 from tests.support.hub import hub_model
 from tests.unit.artifacts.test_text_classifier import SIZES, build, with_tokenizer

@@ -66,7 +66,7 @@ import sys
 hidden, *builds = sys.argv[1:]
 sys.modules.update(dict.fromkeys(hidden.replace("-", "_").split()))
 from fedbus import FedbusError
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
 
 for options in builds:
     try:

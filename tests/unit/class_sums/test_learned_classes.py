@@ -12,18 +12,18 @@ from safetensors.numpy import load_file
 
 import fedbus
 from fedbus.agents.core.schemas.events import RunFinished, UserJoined
+from fedbus.api.run_failure import RunFailedError
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.session import ExportedSession
-from fedbus.run_failure import RunFailedError
-from fedbus.tools.analysis.file_score import with_all_classes
-from fedbus.tools.analysis.model_export import write_model
-from fedbus.tools.analysis.run_model import fetched_model
-from fedbus.tools.run_control.from_run import successor_of
-from fedbus.tools.simulation.copied_sources import copy_sources
-from fedbus.tools.simulation.simulate import SimulationOptions, simulate
-from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.summaries import summary_of
+from fedbus.models.export import write_model
+from fedbus.models.file_score import with_all_classes
+from fedbus.models.run_model import fetched_model
+from fedbus.simulation.copied_sources import copy_sources
+from fedbus.simulation.simulate import SimulationOptions, simulate
+from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.learner import SiteSetup
+from fedbus.sites.summaries import summary_of
+from fedbus.starting.from_run import successor_of
 from tests.support.text_sites import CLASSES, built_encoder, write_messages
 
 pytestmark = pytest.mark.large

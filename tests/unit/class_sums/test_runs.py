@@ -9,10 +9,10 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.events import ModelPublished
+from fedbus.api.run_settings import request_of
 from fedbus.bus.errors import FedbusError
 from fedbus.class_sums.settings import NoLinearHeadError
-from fedbus.run_settings import request_of
-from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.preparing.preparer import RunPreparer
 from tests.broker.gateway import test_undo
 
 colours = test_undo.colours

@@ -17,8 +17,8 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.class_sums.settings import NoLinearHeadError, head_shape
 from fedbus.class_sums.taught_sum import TaughtState
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.what_if import aggregate_again
+from fedbus.replays.replay import replay_run
+from fedbus.replays.what_if import aggregate_again
 from tests.support.builders import RUN
 from tests.support.verified import problems_of
 from tests.unit.class_sums.taught_run import PHOTOS, SITES, STATE, TaughtRun, head_of, sums_of, taught_config

@@ -16,9 +16,9 @@ from typer.testing import CliRunner
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.bus.errors import FedbusError
+from fedbus.cli.datasets.data import app
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError
-from fedbus.tools.cli.datasets.data import app
 
 N = 600
 

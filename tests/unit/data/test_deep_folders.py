@@ -13,11 +13,11 @@ from typer.testing import CliRunner
 
 from fedbus.bus.process import folder_listing
 from fedbus.bus.process.folder_listing import MAX_DEPTH, TangledLinksError
+from fedbus.cli.main import app
 from fedbus.data.errors import ArchiveError, PreparationError
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.archives import unpack
-from fedbus.tools.cli.main import app
-from fedbus.tools.sites.file_versions import stamp_of
+from fedbus.sites.file_versions import stamp_of
 from tests.unit.data.pictures import picture, save
 
 

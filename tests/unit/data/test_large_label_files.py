@@ -15,8 +15,8 @@ from fedbus.agents.labeller.label_file import MAX_DIFFERENT, read_raw_labels
 from fedbus.data.class_descriptions import read_classes
 from fedbus.data.class_name_files import MAX_LINES
 from fedbus.data.errors import ClassNamesError, TableError
-from fedbus.tools.review import csv_file
-from fedbus.tools.review.errors import LabelListError
+from fedbus.labels import csv_file
+from fedbus.labels.errors import LabelListError
 from tests.unit.data.test_named_images import images, named
 
 

@@ -10,7 +10,7 @@ from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import IdxError, PreparationError
 from fedbus.data.formats.mnist import read_mnist
 from fedbus.data.preparing.options import Preparation
-from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.preparing.datasets.from_files import prepare_data
 
 
 def write(folder: Path, start: str, labels: list[int], *, ending: str = "-idx{}-ubyte.gz") -> Path:

@@ -9,13 +9,13 @@ from PIL import Image
 
 import fedbus
 from fedbus.agents.core.learning.scores import halves_of
+from fedbus.dashboard.settings_form import LabelledSources, fields
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Related, groups_of
 from fedbus.data.preparing.options import Preparation
-from fedbus.tools.dashboard.settings_form import LabelledSources, fields
-from fedbus.tools.run_control.data_preparation import prepare_data
-from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.request import RunRequest
+from fedbus.preparing.datasets.from_files import prepare_data
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.requests.request import RunRequest
 
 
 @pytest.fixture

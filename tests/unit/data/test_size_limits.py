@@ -22,7 +22,7 @@ from fedbus.data.image_format import ImageFormat
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.size_limits import Need, check_room, check_test_size, check_user_sizes
 from fedbus.data.user_dataset import decode_examples
-from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.preparing.datasets.from_files import prepare_data
 
 PHOTO = ImageFormat(size=224, channels=3)
 

@@ -16,8 +16,8 @@ from fedbus.data.splits import Splitter
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.origin import Origin
-from fedbus.tools.run_control.data_defaults import users_in, without_held_out
-from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.preparing.datasets.from_files import prepare_data
+from fedbus.requests.data_defaults import users_in, without_held_out
 from tests.unit.data.pictures import picture, save
 
 PATIENTS = [(f"patient{number}", ("no", "yes")[number % 2]) for number in range(10)]

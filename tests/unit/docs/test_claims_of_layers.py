@@ -44,4 +44,4 @@ def test_only_one_module_creates_consoles() -> None:
     named = {
         str(path.relative_to(ROOT)) for path in SOURCES if re.search(r"\bConsole\(|rich\.text\b", path.read_text())
     }
-    assert named == {"fedbus/tools/cli/shared/console.py"}
+    assert named == {"fedbus/cli/shared/console.py"}

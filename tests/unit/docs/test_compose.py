@@ -16,8 +16,8 @@ import yaml
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime import process as shell
 from fedbus.bus.broker.server import STOP_S, find_nats_server
-from fedbus.tools.system import AGENTS, processes
-from fedbus.tools.system.own_server import CONFIG, write_logins
+from fedbus.system import AGENTS, processes
+from fedbus.system.own_server import CONFIG, write_logins
 from tests.support.folders import names_in
 
 ROOT = Path(__file__).parents[3]

@@ -18,14 +18,14 @@ SOURCES = [
 
 DISPLAYS = (
     "agents/core/views/",
-    "fedbus/tools/views/",
-    "fedbus/tools/analysis/",
-    "fedbus/tools/cli/",
-    "fedbus/tools/exports/",
+    "fedbus/runs/views/",
+    "fedbus/models/",
+    "fedbus/cli/",
+    "fedbus/reports/exports/",
     "browser_client/src/dashboard/",
     "browser_client/src/lesson/",
     "browser_client/src/runs/",
-    "fedbus/results.py",
+    "fedbus/api/results.py",
 )
 MAY_READ_THE_KIND = (
     # These translate the kind for all displays.
@@ -34,15 +34,15 @@ MAY_READ_THE_KIND = (
     "browser_client/src/runs/contents.ts",
     "browser_client/src/dashboard/wording.ts",
     # These repeat what agents compute, or load a model.
-    "fedbus/tools/analysis/replay/",
-    "fedbus/tools/analysis/replay_evaluation.py",
-    "fedbus/tools/analysis/privacy_audit.py",
-    "fedbus/tools/analysis/run_model.py",
-    "fedbus/tools/analysis/verify.py",
+    "fedbus/replays/",
+    "fedbus/replays/replay_evaluation.py",
+    "fedbus/reports/privacy_audit.py",
+    "fedbus/models/run_model.py",
+    "fedbus/replays/verify.py",
     "browser_client/src/runs/model_choice.ts",
     # These start runs, or list the settings themselves.
-    "fedbus/tools/cli/runs/runs.py",
-    "fedbus/tools/cli/experiments/simulate.py",
+    "fedbus/cli/runs/runs.py",
+    "fedbus/cli/experiments/simulate.py",
     "browser_client/src/runs/settings_table.ts",
 )
 READS_THE_KIND = re.compile(

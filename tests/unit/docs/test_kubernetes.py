@@ -15,7 +15,7 @@ import yaml
 from fedbus.agents.runtime.environment_checks import settings_classes
 from fedbus.agents.runtime.settings import variables
 from fedbus.bus.schemas.payload import roles
-from fedbus.tools.system import AGENTS
+from fedbus.system import AGENTS
 
 DOCKER = Path(__file__).parents[3] / "docker"
 GUIDE = (DOCKER / "kubernetes/README.md").read_text()

@@ -13,8 +13,8 @@ from fedbus.bus import manual
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.manual import POINTER, manual_pages, with_local_pages, with_package_pages
 from fedbus.bus.process.logs import JsonFormatter, LineFormatter
+from fedbus.cli.shared.console import PlainConsole
 from fedbus.data.wording import OTHER_DATA
-from fedbus.tools.cli.shared.console import PlainConsole
 from tests.support.packages import PACKAGES
 from tests.unit.docs.sources import nodes_of
 from tests.unit.docs.test_links import ROOT, anchors

@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 import fedbus
+from fedbus.experiments.sweep_file import SWEEP_KEYS
 from fedbus.settings import CompareSettings, SweepSettings
-from fedbus.tools.experiments.sweep_file import SWEEP_KEYS
 
 ROOT = Path(__file__).parents[3]
 

@@ -18,13 +18,13 @@ from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.rounds.submissions import Rejection
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA, PACKAGES
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.api.run_settings import request_of
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
 from fedbus.data.sites.schema_files import read_schema
-from fedbus.run_settings import request_of
-from fedbus.tools.run_control.run_toml import as_toml
-from fedbus.tools.starting.preparer import RunPreparer
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.requests.run_toml import as_toml
 from tests.support.builders import START, Stream, assigned, planned, run_started, submitted
 
 YEARS_LATER = START + timedelta(days=1_000)

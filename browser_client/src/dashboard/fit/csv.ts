@@ -1,6 +1,6 @@
 /**
  * Writes the coefficients of a fitted model as CSV. The file must equal the one that
- * fedbus/tools/analysis/fit_tables.py writes, so numbers are formatted as in Python.
+ * fedbus/statistics/fit_tables.py writes, so numbers are formatted as in Python.
  */
 import type { Effect, FitResult } from '../../schemas/generated/results';
 import { textCell } from '../../tables/text_cell';

@@ -1,6 +1,6 @@
 /**
  * Warns above a run's figures if they may mean little: the model is no better than a guess, its labels hold it back, the
- * checks of the data have found something, or a site has doubts about its data. Mirrors fedbus/tools/views/doubts.py.
+ * checks of the data have found something, or a site has doubts about its data. Mirrors fedbus/runs/views/doubts.py.
  */
 import type { JSX } from 'preact';
 import type { ScoredRound } from '../../runs/best';

@@ -1,4 +1,4 @@
-/** Says what holds back a model that a labeller has taught, and what helps. Mirrors fedbus/tools/views/label_doubts.py. */
+/** Says what holds back a model that a labeller has taught, and what helps. Mirrors fedbus/runs/views/label_doubts.py. */
 import { verdictOn } from '../../runs/chance';
 import { adviceOnLabels, type Comparison, hasWeakLabeller, pointsFrom, verdictOver } from '../../runs/comparison';
 import { sum } from '../../runs/statistics';

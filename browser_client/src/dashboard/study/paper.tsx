@@ -1,4 +1,4 @@
-/** Shows the paper of a study. It is the run's report.html, which fedbus/tools/analysis/paper/ writes. */
+/** Shows the paper of a study. It is the run's report.html, which fedbus/statistics/paper/ writes. */
 import type { JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { useModel } from '../context';

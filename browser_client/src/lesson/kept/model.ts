@@ -1,5 +1,5 @@
 /**
- * Opens the model that a school class has trained. fedbus/tools/lesson/kept_model.py has embedded it in this page's
+ * Opens the model that a school class has trained. fedbus/lesson/kept_model.py has embedded it in this page's
  * HTML file, together with onnxruntime-web, so that it works offline.
  */
 import * as ort from 'onnxruntime-web/wasm';

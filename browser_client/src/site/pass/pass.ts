@@ -1,6 +1,6 @@
 /**
  * Decodes each new file once, passes each new photo through the encoder once, and stores the results, as
- * fedbus/tools/sites/photos/one_pass.py does. A file is recognised by its path, size and time, or else by its bytes, or
+ * fedbus/sites/photos/one_pass.py does. A file is recognised by its path, size and time, or else by its bytes, or
  * else by its pixels.
  */
 import { counted, quantity } from '../../dashboard/format';

@@ -8,7 +8,7 @@ import { MAX_PIXELS } from './limits';
 import { BILINEAR, filterOf, inGrey, type Raster, resized } from './resample';
 import { UnreadableError } from './unreadable';
 
-/** As in fedbus/tools/review/photos.py and fedbus/tools/sites/photos/sketches.py. */
+/** As in fedbus/labels/photos.py and fedbus/sites/photos/sketches.py. */
 const ID_DIGITS = 16;
 const SKETCH_SIDE = 32;
 /** The longest side. The page cannot open the file again later, so the thumbnail also serves as the enlarged photo. */

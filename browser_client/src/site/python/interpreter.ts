@@ -6,7 +6,7 @@ import type { Call, Reply } from './messages.ts';
 
 const PACKAGES = '/packages';
 const MODULES = '/fedbus.zip';
-const BRIDGE = 'fedbus.tools.sites.tab.bridge';
+const BRIDGE = 'fedbus.sites.tab.bridge';
 
 /** Pyodide has no public way to its memory. */
 interface WithModule {

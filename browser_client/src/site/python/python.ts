@@ -6,7 +6,7 @@ export interface PythonAnswer {
   readonly buffers: readonly ArrayBuffer[];
 }
 
-/** A running Python that serves `fedbus.tools.sites.tab.calls.call`. */
+/** A running Python that serves `fedbus.sites.tab.calls.call`. */
 export interface Python {
   /** Resolves when Python can answer. Rejects with `PythonStopped` if it cannot start. Calls need not wait for it. */
   readonly ready: Promise<void>;

@@ -1,4 +1,4 @@
-/** What a site in a browser knows about its photos. `fedbus/tools/sites/photos/record.py` is that of other sites. */
+/** What a site in a browser knows about its photos. `fedbus/sites/photos/record.py` is that of other sites. */
 import { resultOf } from '../../objects/database';
 import type { NewCorrection } from '../../schemas/generated/review';
 import { compact, Connection, keysUnder, mapOf, type RecordHandle, type StoreName } from './connection';

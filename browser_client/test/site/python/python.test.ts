@@ -47,7 +47,7 @@ describe('calls', () => {
     pyodide.runPython(`
 import os
 from fedbus.bus.errors import FedbusError
-from fedbus.tools.sites.tab import bridge
+from fedbus.sites.tab import bridge
 
 def call(method, text, buffers):
     if method == "refuse":

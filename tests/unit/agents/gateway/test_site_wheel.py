@@ -19,8 +19,8 @@ from fedbus.agents.core.client_protocol.site_wheel_info import SiteWheelInfo
 from fedbus.agents.gateway import site_wheel
 from fedbus.agents.gateway.routes.site_wheel_paths import SiteWheelPaths
 from fedbus.agents.gateway.site_wheel import OfferedWheel, pack_site_wheel
-from fedbus.tools.cli.sites import invitation
-from fedbus.tools.run_control.site_invitations import install_line
+from fedbus.cli.sites import invitation
+from fedbus.coordinator.invitations import install_line
 
 
 async def test_the_gateway_serves_the_wheel_that_it_names_and_no_other_version() -> None:
@@ -46,7 +46,7 @@ def test_the_wheel_has_valid_metadata_a_licence_the_services_and_the_manual() ->
     assert [openvino.marker.evaluate(on_x86 | {"sys_platform": name}) for name in ("linux", "win32")] == [True, False]
     assert b"MIT" in (info / "licenses/LICENSE").read_bytes()
     assert (root / "fedbus/services/fedbus-site.service").exists()
-    assert (root / "fedbus/tools/analysis/paper/style.css").exists()
+    assert (root / "fedbus/statistics/paper/style.css").exists()
     assert {"NOTICE", "word_lists.json.gz"} < {file.name for file in (root / "fedbus/data/sites/personal").iterdir()}
     assert (root / "fedbus/manual/docs/sites/join.md").exists()
 

@@ -24,8 +24,8 @@ from fedbus.agents.labeller.image_classifier import ImageClassifier
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import load_dataset
 from fedbus.data.preparing.options import Preparation
-from fedbus.tools.run_control.data_preparation import prepare_data
-from fedbus.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
+from fedbus.demo.labeller_ahead import LabellingAhead, labelling_ahead
+from fedbus.preparing.datasets.from_files import prepare_data
 from tests.support.dask_cluster import until
 from tests.support.hub import hub_model
 

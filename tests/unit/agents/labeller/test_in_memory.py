@@ -24,9 +24,9 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.recording.files import load_recording, record
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.tools.run_control.run_commands import cancel_run
-from fedbus.tools.run_control.run_setup import RunNameTakenError, begin_run
-from fedbus.tools.run_control.run_sources import RunObjects, RunSources
+from fedbus.requests.sources import RunObjects, RunSources
+from fedbus.runs.steering import cancel_run
+from fedbus.starting.begin import RunNameTakenError, begin_run
 from tests.support.small_data import sources
 from tests.unit.agents.labeller.label_server import label_server
 

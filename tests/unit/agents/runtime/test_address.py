@@ -12,8 +12,8 @@ from typer.testing import CliRunner
 
 from fedbus.agents.runtime.address import Address, TokenExposedError
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.tools.cli.main import app
-from fedbus.tools.cli.shared.gateway_address import address_of, find_gateway
+from fedbus.cli.main import app
+from fedbus.cli.shared.gateway_address import address_of, find_gateway
 
 
 def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext, host: str) -> None:

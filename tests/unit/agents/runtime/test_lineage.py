@@ -21,13 +21,13 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.objects.eraser import Fate
 from fedbus.bus.schemas.payload import Payload
+from fedbus.cli.sites.deletion import how_to_repeat
+from fedbus.coordinator.deletion.fates import Fates
+from fedbus.coordinator.deletion.withdrawn_runs import SiteWithdrawnError
+from fedbus.runs.lineage import Lineage
+from fedbus.starting.begin import start_run
+from fedbus.starting.from_run import successor_with
 from fedbus.testing import START
-from fedbus.tools.cli.sites.deletion import how_to_repeat
-from fedbus.tools.run_control.deletion.fates import Fates
-from fedbus.tools.run_control.deletion.withdrawn_runs import SiteWithdrawnError
-from fedbus.tools.run_control.from_run import successor_with
-from fedbus.tools.run_control.lineage import Lineage
-from fedbus.tools.run_control.run_setup import start_run
 from tests.support.builders import config
 from tests.support.small_data import sources
 

@@ -20,7 +20,7 @@ from fedbus.agents.runtime.model_cache import (
 from fedbus.artifacts.building.folder import staging, write_manifest
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.tools.run_control.pretrained_artifacts import build_pretrained
+from fedbus.preparing.models.pretrained import build_pretrained
 from tests.support.damage import DAMAGES, damage
 from tests.support.tiny_siglip import write_siglip
 

@@ -10,7 +10,7 @@ from fedbus.agents.runtime.environment_checks import check_environment, warn_of_
 from fedbus.agents.runtime.environment_checks import settings_classes as classes
 from fedbus.agents.runtime.settings import SettingsError, variables
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.tools.cli.main import LOGIN_VARIABLES
+from fedbus.cli.main import LOGIN_VARIABLES
 
 RIGHT_NAMES = {
     "FEDBUS_LABELER_CACHE": "FEDBUS_LABELLER_CACHE",

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.artifacts import engines
-from fedbus.tools.cli.server.doctor import _several_builds
+from fedbus.cli.server.doctor import _several_builds
 
 PIP = f"{sys.executable} -m pip"
 MODULE = "onnxruntime/capi/onnxruntime_pybind11_state.so"

@@ -18,15 +18,15 @@ from fedbus.agents.runtime.engines import EngineUnavailableError, choose, open_e
 from fedbus.artifacts.engines import runtimes
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
+from fedbus.bus.process.blocking import run_to_end
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.image_format import ImageFormat
-from fedbus.tools.analysis.replay.outcome import Difference
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.simulation.blocking import run_to_end
-from fedbus.tools.simulation.simulate import SimulationOptions, simulate
+from fedbus.replays.outcome import Difference
+from fedbus.replays.replay import replay_run
+from fedbus.replays.replay_evaluation import recorded_held_out
+from fedbus.requests.sources import RunSources
+from fedbus.simulation.simulate import SimulationOptions, simulate
 from tests.conftest import BuiltOnce
 from tests.support import small_encoders, small_vit
 from tests.support.resolving import resolve_settings
@@ -179,7 +179,7 @@ def test_a_replay_evaluates_with_the_runs_runtime_or_says_that_it_lacks_it(
     assert runtimes_of(newer) == {runtimes.machine_runtime()}
     assert differences(older) == differences(newer) == []
 
-    monkeypatch.setattr("fedbus.tools.analysis.replay_evaluation.machine_runtime", lambda: "openvino 1")
+    monkeypatch.setattr("fedbus.replays.replay_evaluation.machine_runtime", lambda: "openvino 1")
     with pytest.raises(EngineUnavailableError, match=runtimes.machine_runtime()):
         differences(newer)
     assert replay_run(newer.events, newer.objects).differences == []

@@ -27,12 +27,12 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
     schema_file,
 )
-from fedbus.tools.analysis.model_export import write_model
-from fedbus.tools.analysis.run_model import ExportFormat, fetched_model
-from fedbus.tools.sites.common_schema import merged_schema
-from fedbus.tools.sites.learner import SiteSetup
-from fedbus.tools.sites.summaries import summary_of
-from fedbus.tools.starting.site_run import with_criterion
+from fedbus.models.export import write_model
+from fedbus.models.run_model import ExportFormat, fetched_model
+from fedbus.preparing.sites.site_run import with_criterion
+from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.learner import SiteSetup
+from fedbus.sites.summaries import summary_of
 
 LABEL = ClassLabel(name="ill", classes=("no", "yes"))
 YEAR = 2011.37

@@ -13,12 +13,12 @@ from fedbus.agents.runtime.connection import create_store
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.process.private import private_folder
 from fedbus.bus.recording.lines import writing
-from fedbus.tools.analysis.report.write import replace_report
-from fedbus.tools.dashboard.data_folder import DataFolder
-from fedbus.tools.review.store import opened_store
-from fedbus.tools.starting.listener import PreparationListener
-from fedbus.tools.starting.workspace import Workspace
-from fedbus.tools.system.processes import _create_private_log, _rotate
+from fedbus.dashboard.data_folder import DataFolder
+from fedbus.labels.store import opened_store
+from fedbus.preparing.listener import PreparationListener
+from fedbus.preparing.workspace import Workspace
+from fedbus.reports.write import replace_report
+from fedbus.system.processes import _create_private_log, _rotate
 
 
 @pytest.fixture(autouse=True)

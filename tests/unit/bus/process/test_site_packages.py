@@ -14,7 +14,7 @@ from fedbus.agents.runtime.environment_checks import settings_classes
 from fedbus.bus.process.site_packages import SERVER_ONLY, SITE_PACKAGES, extras_with, package_of
 from fedbus.data.images.recognising import USUAL_SUFFIXES, image_suffixes
 
-CLI = "fedbus.tools.cli"
+CLI = "fedbus.cli"
 COMMANDS = [
     f"{CLI}.main",
     *(f"{CLI}.sites.{name}" for name in ("site", "site_join", "site_start", "site_studies", "site_audit", "helper")),
@@ -84,11 +84,11 @@ def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
 @pytest.mark.parametrize(
     ("modules", "extra"),
     [
-        ([*COMMANDS, "fedbus.tools.sites.released_data"], None),
+        ([*COMMANDS, "fedbus.sites.released_data"], None),
         (
             [
                 PREDICT,
-                *(f"fedbus.tools.sites.{name}" for name in ("head_learner", "private.learner", "private.summary")),
+                *(f"fedbus.sites.{name}" for name in ("head_learner", "private.learner", "private.summary")),
             ],
             "tables",
         ),

@@ -29,7 +29,7 @@ from fedbus.data.formats.table_files import read_table
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source
 from fedbus.data.tables.size_limits import check_shape
-from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.preparing.datasets.from_files import prepare_data
 from tests.conftest import wait_for
 
 DEEP_KEY = b"\x80\x02})" + b"\x85" * 10**6 + b"K\x01s."

@@ -23,7 +23,7 @@ from fedbus.data.formats import arrays as array_files
 from fedbus.data.formats.arrays import read_arrays
 from fedbus.data.formats.child_process import one_child
 from fedbus.data.preparing.options import Preparation
-from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.preparing.datasets.from_files import prepare_data
 from tests.unit.data.packages import hide_package
 from tests.unit.data.pictures import picture, save
 

@@ -17,7 +17,7 @@ from fedbus.data.images import writing as prepare_module
 from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.class_folders import folder_sources
 from fedbus.data.preparing.options import Preparation
-from fedbus.tools.run_control.data_preparation import prepare_data
+from fedbus.preparing.datasets.from_files import prepare_data
 
 TARGET = Target(ImageFormat(size=64, channels=1), Resizing())
 PATTERN = np.linspace(0, 1, 64 * 64).reshape(64, 64)

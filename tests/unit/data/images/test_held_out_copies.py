@@ -10,14 +10,14 @@ import pytest
 from PIL import Image
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.cli.shared.terminal_listener import TerminalListener
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import Preparation
-from fedbus.tools.cli.shared.terminal_listener import TerminalListener
-from fedbus.tools.run_control.data_findings import doubtful_findings
-from fedbus.tools.run_control.data_notices import data_notices
-from fedbus.tools.run_control.data_preparation import prepare_data
-from fedbus.tools.run_control.prepared_data import PreparedData
-from fedbus.tools.run_control.run_sources import RunSources
+from fedbus.preparing.checks.data_findings import doubtful_findings
+from fedbus.preparing.datasets.folder import PreparedData
+from fedbus.preparing.datasets.from_files import prepare_data
+from fedbus.preparing.notices.data_notices import data_notices
+from fedbus.requests.sources import RunSources
 from tests.vectors.run_views import config
 
 

@@ -21,8 +21,8 @@ from fedbus.data.tables.imputed_values import IMPUTED_TOLERANCE, flagged_values,
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, Scaling, TableSchema
 from fedbus.data.tables.table import Table
-from fedbus.tools.run_control.data_checks import DataMismatchError
-from fedbus.tools.run_control.fit_start import formula_and_base
+from fedbus.preparing.checks.data_checks import DataMismatchError
+from fedbus.preparing.statistics.fit_start import formula_and_base
 from tests.unit.data.tables.prepared import Prepared, prepared
 
 THIS_YEAR = date.today().year

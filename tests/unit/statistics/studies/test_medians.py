@@ -6,9 +6,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from fedbus.statistics.paper.medians import survival_text, time_text
 from fedbus.statistics.studies.descriptions.curves import CurvesAnalysis
 from fedbus.statistics.studies.plan import CurvesEntry
-from fedbus.tools.analysis.paper.medians import survival_text, time_text
 from tests.support.analyses import analysed, variable
 
 AML = [9, 13, 13, 18, 23, 28, 31, 34, 45, 48, 161], [1, 1, 0, 1, 1, 0, 1, 1, 0, 1, 0]

@@ -10,7 +10,7 @@ from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, sc
 from fedbus.agents.core.learning.scores import halves_of, scores, scores_of_ranking, softmax_results
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.tools.views.classes import rare_classes
+from fedbus.runs.views.classes import rare_classes
 from tests.support.builders import ANY_REF, config
 
 AT = np.arange(60)

@@ -15,12 +15,12 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.analysis.report.build import build_report
-from fedbus.tools.analysis.report.write import json_file, replace_report
-from fedbus.tools.views.run import RunView
+from fedbus.reports.build import build_report
+from fedbus.reports.write import json_file, replace_report
+from fedbus.runs.views.run import RunView
 from tests.conftest import SMALL_RUN
 from tests.support.imagenet_names import imagenet_like_names
-from tests.unit.tools.analysis.report.runs import a_run
+from tests.unit.reports.runs import a_run
 
 
 def scores(classes: int, images: int, seed: int = 0) -> ClassScores:

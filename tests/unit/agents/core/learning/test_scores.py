@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from fedbus.agents.core.learning.scores import MAX_LOSS, losses, scores, scores_of_counts
 from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.tools.analysis.model_comparison import compare
+from fedbus.models.comparison import compare
 from tests.unit.agents.core.learning.models import GREY
 
 LABELS = np.array([0, 1, 2, 2], np.int64)

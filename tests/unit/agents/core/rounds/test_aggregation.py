@@ -19,7 +19,7 @@ from fedbus.agents.core.strategies.strategy import StrategyFailedError, attribut
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.tools.analysis.replay.dry_run import DryRun
+from fedbus.replays.dry_run import DryRun
 from tests.support.builders import (
     BASE,
     BASE_REF,

@@ -35,11 +35,11 @@ from fedbus.agents.core.strategies.strategy import Vector
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.analysis.report.build import build_report
-from fedbus.tools.analysis.report.rounds_text import model_rows
-from fedbus.tools.analysis.report.text import results_in_words
-from fedbus.tools.views.run import RunView
+from fedbus.replays.replay import replay_run
+from fedbus.reports.build import build_report
+from fedbus.reports.text.results import results_in_words
+from fedbus.reports.text.rounds import model_rows
+from fedbus.runs.views.run import RunView
 from tests.support.builders import BASE, RUN, Stream, assigned, config, planned, run_started, submitted
 from tests.support.small_data import few_held_out
 from tests.support.verified import problems_of

@@ -27,7 +27,7 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.options import BuildOptions
 from fedbus.data.dataset import load_dataset
-from fedbus.tools.run_control.start_notices import start_notices
+from fedbus.preparing.notices.start_notices import start_notices
 from tests.support.run_options import run_in_python
 
 CHANNELS = (8, 16, 32)

@@ -14,7 +14,7 @@ from fedbus.agents.core.rounds.task_specs import task_spec
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, Steps, TrainingSpec
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
-from fedbus.tools.run_control.resolving import with_defaults
+from fedbus.requests.resolving import with_defaults
 from tests.support.builders import BASE_REF, RUN, run_started
 
 

@@ -23,13 +23,13 @@ from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.schemas.envelope import Stored, new_event
-from fedbus.tools.analysis.replay.replay import replay_run
-from fedbus.tools.simulation.run import Restart
-from fedbus.tools.status.needs import awaited
-from fedbus.tools.views.run import RunView
+from fedbus.replays.replay import replay_run
+from fedbus.runs.views.run import RunView
+from fedbus.simulation.run import Restart
+from fedbus.status.needs import awaited
 from tests.support.builders import ANY_REF, BASE_REF, RUN, START, config, labelled, planned, ref_of, run_started
 from tests.support.verified import problems_of
-from tests.unit.tools.simulation.test_simulate import events_of, simulated, small
+from tests.unit.simulation.test_simulate import events_of, simulated, small
 from tests.vectors.view_case import evaluated
 
 FAILS = None

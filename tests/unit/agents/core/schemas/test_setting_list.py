@@ -21,11 +21,11 @@ from fedbus.agents.core.schemas.setting import setting
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import flat, nested
 from fedbus.artifacts.manifest import HEAD_EPOCHS
-from fedbus.tools.cli.main import app
-from fedbus.tools.cli.shared.options import given_settings, with_settings
-from fedbus.tools.cli.shared.run_options import prepare_in_terminal, request_of
-from fedbus.tools.dashboard.settings_form import as_command, as_file, fields, read_form
-from fedbus.tools.run_control.parsing import RunFileError, config_names
+from fedbus.cli.main import app
+from fedbus.cli.shared.options import given_settings, with_settings
+from fedbus.cli.shared.run_options import prepare_in_terminal, request_of
+from fedbus.dashboard.settings_form import as_command, as_file, fields, read_form
+from fedbus.requests.parsing import RunFileError, config_names
 from tests.support.builders import run_started
 from tests.support.resolving import resolve_settings
 

@@ -12,7 +12,7 @@ import fedbus
 from fedbus.agents.core.schemas.setting_list import settings_with_options
 from fedbus.agents.core.schemas.spelling import MENTION, as_labels, as_options
 from fedbus.agents.runtime.bundled_files import PACKAGES
-from fedbus.tools.cli.main import app
+from fedbus.cli.main import app
 
 
 def test_only_known_keys_are_respelled() -> None:
@@ -33,7 +33,7 @@ def test_one_conflict_has_an_option_in_a_command_and_a_key_elsewhere(tmp_path: P
     assert of_file.hint == raised.value.hint == "for 80 %, write `stop_at=0.8`"
 
 
-@pytest.mark.parametrize("package", ["agents/core/rounds", "fedbus/tools/run_control", "fedbus/tools/starting"])
+@pytest.mark.parametrize("package", ["agents/core/rounds", "fedbus/starting", "fedbus/preparing"])
 def test_messages_name_only_settings_that_exist(package: str) -> None:
     keys = set()
     for path in (PACKAGES / package).rglob("*.py"):

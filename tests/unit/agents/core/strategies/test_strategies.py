@@ -29,7 +29,7 @@ from fedbus.agents.core.strategies.strategy import LocalWork, Step
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.tools.analysis.replay.dry_run import DryRun
+from fedbus.replays.dry_run import DryRun
 from tests.support.builders import (
     ANY_REF,
     Stream,

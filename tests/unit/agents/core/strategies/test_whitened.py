@@ -19,12 +19,12 @@ from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
-from fedbus.tools.cli.demo.demo_outputs import MOST_RECORDED_BYTES
-from fedbus.tools.dashboard.settings_form import as_command, read_form
-from fedbus.tools.run_control.run_sources import RunSources
-from fedbus.tools.starting.preparer import RunPreparer
-from fedbus.tools.starting.recommended import ENCODING, WHITENING, recommended_settings
-from fedbus.tools.starting.request import RunRequest
+from fedbus.cli.demo.demo_outputs import MOST_RECORDED_BYTES
+from fedbus.dashboard.settings_form import as_command, read_form
+from fedbus.preparing.models.recommended import ENCODING, WHITENING, recommended_settings
+from fedbus.preparing.preparer import RunPreparer
+from fedbus.requests.request import RunRequest
+from fedbus.requests.sources import RunSources
 from tests.support.builders import config
 
 CLASSES, FEATURES = 40, 32

@@ -20,7 +20,7 @@ from fedbus.agents.core.views.best import (
 )
 from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.result import is_chosen, result_of
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.run import RunView
 from tests.support.builders import RUN, Stream, config, run_started
 from tests.vectors.view_case import evaluated
 

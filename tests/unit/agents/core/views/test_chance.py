@@ -10,7 +10,7 @@ from scipy.stats import binomtest
 
 from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, LOSS, R2, Measure, named_measure
 from fedbus.agents.core.views.chance import chance_margin, change_text, least_span, verdict_on, whole_points_text
-from fedbus.tools.cli.shared.terminal_text import LEVELS, sparkline
+from fedbus.cli.shared.terminal_text import LEVELS, sparkline
 
 
 @pytest.mark.parametrize(

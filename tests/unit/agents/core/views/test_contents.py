@@ -5,9 +5,9 @@ from dataclasses import replace
 from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.task_types import TRAITS, task_types, traits_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.tools.analysis.report.content import ClassReport
-from fedbus.tools.cli.watching.waiting_lines import waiting_line
-from fedbus.tools.views.run import RunView
+from fedbus.cli.watching.waiting_lines import waiting_line
+from fedbus.reports.content import ClassReport
+from fedbus.runs.views.run import RunView
 from tests.support.builders import RUN, config, run_started
 from tests.vectors.view_case import Case
 

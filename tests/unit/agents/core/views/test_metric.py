@@ -8,16 +8,16 @@ from rich.console import Console
 
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.metric import list_heading
+from fedbus.api.results import report_of
 from fedbus.bus.schemas.envelope import Stored, new_event
-from fedbus.results import report_of
-from fedbus.tools.analysis.report.build import build_report
-from fedbus.tools.analysis.report.rounds_text import summary_table
-from fedbus.tools.analysis.tables import round_rows, table_of
-from fedbus.tools.cli.shared.listed_runs import ListedRun, result_note, update_summaries
-from fedbus.tools.cli.watching.event_lines import log_line
-from fedbus.tools.cli.watching.watch_view import RunPicture
-from fedbus.tools.exports.tracked_values import round_metrics
-from fedbus.tools.views.run import RunView
+from fedbus.cli.shared.listed_runs import ListedRun, result_note, update_summaries
+from fedbus.cli.watching.event_lines import log_line
+from fedbus.cli.watching.watch_view import RunPicture
+from fedbus.reports.build import build_report
+from fedbus.reports.exports.tracked_values import round_metrics
+from fedbus.reports.tables import round_rows, table_of
+from fedbus.reports.text.rounds import summary_table
+from fedbus.runs.views.run import RunView
 from tests.support.builders import RUN, START, config, planned, run_started
 from tests.vectors.view_case import closed, evaluated, published
 

@@ -12,8 +12,8 @@ from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.result import is_chosen, result_of, result_round
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.recording.files import load_recording
-from fedbus.tools.views.doubts import earlier_result
-from fedbus.tools.views.run import RunView
+from fedbus.runs.views.doubts import earlier_result
+from fedbus.runs.views.run import RunView
 from tests.replay.test_outputs import FOLDER, RUNS
 from tests.support.builders import RUN, config, run_started
 from tests.vectors.run_views import at_sites, with_labeller

@@ -14,8 +14,8 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.artifacts.model_specs import TargetScale, VectorSpec
 from fedbus.artifacts.regression_targets import standardised_levels
 from fedbus.data.errors import UserDatasetError
-from fedbus.tools.analysis.report.build import build_report
-from fedbus.tools.views.run import RunView
+from fedbus.reports.build import build_report
+from fedbus.runs.views.run import RunView
 from tests.support.builders import ANY_REF, RUN, config, run_started
 from tests.unit.agents.core.learning.models import TABLE
 from tests.vectors.view_case import Case

@@ -1,0 +1,115 @@
+"""Simulate the runs of a sweep, comparison or cross-validation with a display of their progress.
+
+A terminal gets a live bar with the running runs, and a log gets a line for each run that ends.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Sequence
+
+from rich.console import Console, ConsoleOptions, RenderResult
+from rich.live import Live
+
+from fedbus.cli.shared.console import errors, one_line, print_warnings
+from fedbus.cli.shared.interruption import Interruption
+from fedbus.cli.shared.run_options import print_notices
+from fedbus.cli.shared.terminal_layout import is_plain
+from fedbus.cli.shared.terminal_text import bar, clock
+from fedbus.data.wording import number_of
+from fedbus.experiments.execution import simulate_runs
+from fedbus.experiments.experiment_run import ExperimentRun
+from fedbus.experiments.recordings import RunRecordings
+from fedbus.experiments.run_notices import findings_of, notices_of
+from fedbus.experiments.run_progress import ExperimentProgress, RunDone, RunElsewhere, RunProgress
+
+BAR_WIDTH = 24
+"""Characters of the progress bar."""
+PER_SECOND = 4
+"""How often the display is drawn again."""
+SHOWN_RUNS = 12
+"""Running runs that are shown, so that the display fits into a small terminal."""
+
+
+def simulate_and_show(
+    runs: Sequence[ExperimentRun],
+    recordings: RunRecordings,
+    workers: int | None,
+    summary: Callable[[ExperimentProgress], str],
+    after_step: Callable[[ExperimentProgress], None] = lambda progress: None,
+    cluster: str | None = None,
+) -> tuple[ExperimentProgress, bool]:
+    """Simulate runs and show their progress. Return the results, and whether Ctrl-C has ended the runs early.
+
+    Args:
+        summary: returns a text about the results so far, such as the best settings. It is called again only after a
+            run has ended, because it can take long in a large sweep.
+        after_step: called with the progress of all runs after each report of one.
+        cluster: the address of a Dask scheduler whose workers simulate. By default, this machine does.
+    """
+    print_notices(notices_of(runs))
+    display = ExperimentDisplay(runs, summary)
+    # The warnings of the data checks are printed at the end, beside the results that they concern.
+    findings = findings_of(runs)
+    live = Live(display, console=errors, refresh_per_second=PER_SECOND, transient=True)
+    is_live = errors.is_terminal and runs
+    with Interruption() as interruption, live if is_live else contextlib.nullcontext():
+        for step in simulate_runs(runs, recordings, workers, stop=interruption.is_noted, cluster=cluster):
+            display.apply(step)
+            after_step(display.progress)
+    print_warnings(findings)
+    return display.progress, interruption.is_noted()
+
+
+class ExperimentDisplay:
+    """The progress of runs, for rich to draw. ``simulate_and_show`` explains the arguments."""
+
+    def __init__(self, runs: Sequence[ExperimentRun], summary: Callable[[ExperimentProgress], str]) -> None:
+        self.progress = ExperimentProgress(runs)
+        self._summary = summary
+        self._began = time.monotonic()
+        self._summary_text = ""
+        self._summarised_runs = 0
+        """The number of ended runs when ``_summary_text`` was computed."""
+
+    def apply(self, step: RunProgress) -> None:
+        """Record what a run has reported. Print a line if it has failed, or if it has ended and the output is a log."""
+        self.progress.apply(step)
+        if isinstance(step, RunElsewhere):
+            errors.print(
+                "another command simulates the same runs in this folder, so both share the work", soft_wrap=True
+            )
+        if isinstance(step, RunDone) and (step.problem or not errors.is_terminal):
+            # Many runs can fail with the same traceback. Print it whole once, and then only its first and last line.
+            lines = self.progress.line(step).splitlines()
+            is_repeated = [*self.progress.problems.values()].count(step.problem) > 1
+            if is_repeated:
+                del lines[1:-1]
+            for line in lines:
+                errors.print(line, soft_wrap=True)
+
+    def __rich_console__(self, _: Console, options: ConsoleOptions) -> RenderResult:
+        state = self.progress
+        left = state.remaining_s(time.monotonic() - self._began)
+        full, empty = bar(state.ended, state.total, BAR_WIDTH, plain=is_plain(options))
+        parts = [f"{state.ended}/{state.total} runs"]
+        if left is not None:
+            parts.append(f"{clock(left)} left")
+        if state.problems:
+            parts.append(f"{len(state.problems)} failed")
+        yield one_line((full, "green"), (empty, "dim"), f" {', '.join(parts)}")
+        running = list(state.running.values())
+        for step in running[:SHOWN_RUNS]:
+            score = "" if step.score is None else f", {step.score:.3f}"
+            rounds = step.run.config.planned_rounds
+            of_all = f" of {rounds}" if rounds else ""
+            yield one_line(f"  {step.run.name}: round {step.round}{of_all}{score}")
+        if len(running) > SHOWN_RUNS:
+            yield one_line(f"  and {number_of(len(running) - SHOWN_RUNS, 'runs')} more")
+        ended = state.ended
+        if ended != self._summarised_runs:
+            self._summary_text = self._summary(state)
+            self._summarised_runs = ended
+        if self._summary_text:
+            yield one_line(self._summary_text)

@@ -1,5 +1,0 @@
-"""The commands that simulate and compare runs.
-
-They parse options and print results. ``fedbus.tools.simulation`` and ``fedbus.tools.experiments`` do the work. Open
-``simulate.py`` first for one run, and ``sweep.py`` for many.
-"""

@@ -1,5 +1,0 @@
-"""The commands that report, export, record and replay a run.
-
-They mostly print what ``fedbus.tools.analysis`` computes. Open ``report.py`` first, whose summary also ends a
-simulation.
-"""
