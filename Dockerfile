@@ -62,7 +62,7 @@ LABEL org.opencontainers.image.title="fedbus" \
 USER fedbus
 WORKDIR /var/lib/fedbus
 ENTRYPOINT ["python", "-m"]
-CMD ["fedbus.cli", "--help"]
+CMD ["fedbus", "--help"]
 
 FROM fedbus AS browser
 USER root

@@ -134,7 +134,6 @@ lint-page: $(FOR_TESTS)
 	@cd $(PAGE) && $(STEP) "Checking the page's style and types" npm run check
 
 generate: setup-dev  ## Write the reference pages, types and schemas that follow from the code.
-	@$(PY) generators/draw_architecture.py
 	@$(PY) generators/write_errors.py
 	@$(PY) generators/write_protocol.py
 	@$(PY) generators/write_setting_types.py

@@ -180,7 +180,7 @@ services:
   # The operator's helper of protected runs. Run exactly one, and never restore its volume from a backup.
   helper:
     <<: *fedbus
-    command: ["fedbus.cli", "helper", "--name", "own", "--folder", "/var/lib/fedbus/own"]
+    command: ["fedbus", "helper", "--name", "own", "--folder", "/var/lib/fedbus/own"]
     env_file: .fedbus/logins/helper.env
     networks: ["page"]
     depends_on:
@@ -207,7 +207,7 @@ services:
     profiles: ["browser"]
     image: fedbus-browser
     build: { context: ., target: browser }
-    command: ["fedbus.cli", "client", "--browser", "1"]
+    command: ["fedbus", "client", "--browser", "1"]
     networks: ["page"]
     depends_on:
       gateway: { condition: service_healthy }

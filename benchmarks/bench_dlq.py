@@ -34,7 +34,7 @@ def list_s(server: EmbeddedServer) -> float:
     times = []
     for _ in range(REPEATS):
         began = time.perf_counter()
-        subprocess.run([sys.executable, "-m", "fedbus.cli", "dlq", "list"], env=env, check=True, capture_output=True)
+        subprocess.run([sys.executable, "-m", "fedbus", "dlq", "list"], env=env, check=True, capture_output=True)
         times.append(time.perf_counter() - began)
     return statistics.median(times)
 

@@ -38,7 +38,7 @@ def demo_report(clients: str, *, rounds: int, users: int = 100, extra: tuple[str
         TimeoutExpired: the demo took longer than ``RUN_S``.
     """
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as out:
-        argv = [sys.executable, "-m", "fedbus.cli", "demo", "--clients", clients, "--rounds", str(rounds)]
+        argv = [sys.executable, "-m", "fedbus", "demo", "--clients", clients, "--rounds", str(rounds)]
         argv += ["--users", str(users), "--out", out, *extra]
         done = subprocess.run(argv, capture_output=True, text=True, timeout=RUN_S, check=False)
         if done.returncode:

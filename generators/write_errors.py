@@ -29,7 +29,11 @@ TITLES = {
     "fedbus/class_sums": "Runs and rounds",
     "fedbus/statistics": "Runs and rounds",
     "fedbus/own_code": "Runs and rounds",
+    "fedbus/requests": "Runs and rounds",
+    "fedbus/preparing": "Runs and rounds",
     "fedbus/starting": "Runs and rounds",
+    "fedbus/runs": "Runs and rounds",
+    "fedbus/coordinator": "Runs and rounds",
     "agents": "Commands and programs",
     "fedbus": "Commands and programs",
 }

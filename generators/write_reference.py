@@ -271,6 +271,7 @@ TITLES = {
     "runtime": "All agents",
     "system": "`fedbus up`, `broker` and `demo`",
     "cli": "Command line",
+    "labels": "Review",
     "client": "Clients and `fedbus clients`",
 }
 """Titles for the packages that declare settings. Others are titled by their name."""
@@ -286,7 +287,7 @@ def settings() -> str:
     )
     tables: dict[str, list[tuple[str, ...]]] = {}
     for owner_settings in settings_classes():
-        owner = owner_settings.__module__.split(".")[2]
+        owner = owner_settings.__module__.split(".")[-2]
         tables.setdefault(TITLES.get(owner, owner.capitalize()), []).extend(_variables(owner_settings))
     head = ("variable", "type and bounds", "default", "meaning")
     return "\n\n".join(

@@ -1,7 +1,7 @@
 """Find what the packages beside the kernel add to it, without naming any of them.
 
-An *extension* is a package in ``fedbus`` with a module ``run_kinds``, ``strategies`` or ``routes``. It imports the
-kernel, and the kernel never imports it by name.
+An *extension* is a package in ``fedbus`` with a module ``run_kinds``, and perhaps ``strategies`` and ``routes``. It
+imports the kernel, and the kernel never imports it by name.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import importlib
 import importlib.resources
 import pkgutil
 from collections.abc import Iterable
+from importlib.resources.abc import Traversable
 from types import ModuleType
 from typing import ClassVar, Literal, Protocol
 
@@ -21,9 +22,14 @@ class _Named(Protocol):
 def extension_modules(name: Literal["run_kinds", "strategies", "routes"]) -> list[ModuleType]:
     """Import the module with this name from each extension that has one."""
     # In a tab, the package is in a zip file.
-    folders = importlib.resources.files("fedbus").iterdir()
+    folders = filter(is_extension, importlib.resources.files("fedbus").iterdir())
     extensions = sorted(folder.name for folder in folders if (folder / f"{name}.py").is_file())
     return [importlib.import_module(f"fedbus.{extension}.{name}") for extension in extensions]
+
+
+def is_extension(folder: Traversable) -> bool:
+    """Return whether a folder of the package ``fedbus`` is an extension."""
+    return (folder / "run_kinds.py").is_file()
 
 
 def modules_in(package: str) -> list[ModuleType]:

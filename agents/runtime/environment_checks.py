@@ -15,6 +15,7 @@ from pathlib import Path
 from pydantic import ValidationError
 from pydantic_settings import BaseSettings
 
+from fedbus.agents.core.extensions import is_extension
 from fedbus.agents.runtime.settings import PREFIX, SettingsError, variable, variables
 from fedbus.bus.schemas.problems import describe_error
 
@@ -30,13 +31,15 @@ Less similar names are assumed to belong to other programs."""
 
 @functools.cache
 def settings_classes() -> tuple[type[BaseSettings], ...]:
-    """Return all settings classes of the bus and of the ``settings`` modules of agents and tools.
+    """Return all settings classes of the bus and of the ``settings`` modules of agents and other packages.
 
     A class is found only once its module is imported. The agents' packages do not import each other, so this function
     imports every module named ``settings``.
     """
     package = Path(__file__).parents[2]
-    files = [*package.glob("agents/*/settings.py"), *package.glob("tools/*/settings.py")]
+    # The settings of an extension are those of runs.
+    beside_agents = [file for file in package.glob("*/settings.py") if not is_extension(file.parent)]
+    files = [*package.glob("agents/*/settings.py"), *beside_agents]
     for file in sorted(files, key=lambda file: file.parent.name):
         importlib.import_module(".".join(("fedbus", *file.relative_to(package).with_suffix("").parts)))
     return tuple(settings for settings in BaseSettings.__subclasses__() if settings.__module__.startswith("fedbus."))

@@ -34,7 +34,7 @@ SITES = ("bern", "lyon", "oslo")
 INITIAL = "initial.npz"
 MODEL = "model.bin"
 ROUNDS = "rounds.json"
-_FEDBUS = (sys.executable, "-m", "fedbus.cli")
+_FEDBUS = (sys.executable, "-m", "fedbus")
 
 
 class Federated(BaseModel):

@@ -32,7 +32,7 @@ def demo(settings: Mapping[str, Any], out: Path) -> list[str]:
     argv = [
         sys.executable,
         "-m",
-        "fedbus.cli",
+        "fedbus",
         "demo",
         "--clients",
         f"native:{CLIENTS}",

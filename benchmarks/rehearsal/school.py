@@ -27,7 +27,7 @@ PHONE_MS = 20_000
 """Further time for each phone to run the frozen layers on its photos."""
 STRANGER = 1_000
 """The first number of a phone that is not in the class. Nobody trains on its photos."""
-FEDBUS = (sys.executable, "-m", "fedbus.cli")
+FEDBUS = (sys.executable, "-m", "fedbus")
 
 
 @contextlib.asynccontextmanager

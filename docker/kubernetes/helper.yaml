@@ -24,7 +24,7 @@ spec:
       containers:
         - name: helper
           image: fedbus
-          args: ["fedbus.cli", "helper", "--name", "own", "--folder", "/var/lib/fedbus/own"]
+          args: ["fedbus", "helper", "--name", "own", "--folder", "/var/lib/fedbus/own"]
           envFrom:
             - secretRef: { name: fedbus-helper }
           env:

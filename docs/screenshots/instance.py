@@ -18,7 +18,7 @@ from pathlib import Path
 
 from fedbus.cli.shared.redrawing import HOLD, SHOW
 
-COMMAND = (sys.executable, "-m", "fedbus.cli")
+COMMAND = (sys.executable, "-m", "fedbus")
 COLUMNS = 112
 LINES = 26
 STREET = ("--name", "street", "--users", "100", "--rounds", "1000", "--seed", "7")

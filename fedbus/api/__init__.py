@@ -1,1 +1,1 @@
-"""TODO."""
+"""The functions and classes that ``import fedbus`` offers. Open ``session.py`` first."""

@@ -1,1 +1,1 @@
-"""TODO."""
+"""Read and steer the runs that have started."""

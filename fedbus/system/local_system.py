@@ -107,7 +107,7 @@ class System:
 
     def helper(self, name: str = OWN_HELPER, token: str = "") -> Command:
         """Return the command for a helper of protected runs. Only the operator's needs no ``token``."""
-        argv = [*OWN, "fedbus.cli", "helper", "--name", name, "--gateway", self.connection.gateway_url]
+        argv = [*OWN, "fedbus", "helper", "--name", name, "--gateway", self.connection.gateway_url]
         argv += ["--folder", str((self.store / HELPERS / name).absolute())]
         environment = {"FEDBUS_HELPER_TOKEN": token or self.connection.helper_token}
         return Command(f"helper-{name}", argv, self.logs / f"helper-{name}.log", environment, is_optional=True)
@@ -291,7 +291,7 @@ async def running_system(
             for name in reversed(names):
                 processes.start(system.agent(name))
             if is_traced:
-                argv = (*OWN, "fedbus.cli", "export", "--to", "otel")
+                argv = (*OWN, "fedbus", "export", "--to", "otel")
                 processes.start(Command("traces", argv, logs / "traces.log", connection.env(OPERATOR)))
             if GATEWAY not in agents:
                 yield system

@@ -269,7 +269,7 @@ async def test_up_serves_the_figures_of_all_agents_on_ports_in_a_row(tmp_path: P
     first = free_ports(len(AGENTS))
     command = ("up", "--store", str(tmp_path / "store"), "--port", "0", "--nats-port", "0")
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.cli", *command, "--metrics-port", str(first)),
+        *(sys.executable, "-m", "fedbus", *command, "--metrics-port", str(first)),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.DEVNULL,
     )

@@ -7,7 +7,7 @@ import os
 import runpy
 import sys
 
-COMMAND = "fedbus.cli"
+COMMAND = "fedbus"
 WITH_CHILDREN = (["up"], ["demo"], ["client"])
 """First arguments of the commands that start agents or clients."""
 

@@ -24,7 +24,7 @@ def test_a_shell_completes_a_command(shell: str, tmp_path: Path) -> None:
     if (program := shutil.which(shell)) is None:
         pytest.skip(f"no {shell} here")
     command = tmp_path / "fedbus"
-    command.write_text(f'#!/bin/sh\nexec {sys.executable} -m fedbus.cli "$@"\n')
+    command.write_text(f'#!/bin/sh\nexec {sys.executable} -m fedbus "$@"\n')
     command.chmod(0o755)
     path = f"{tmp_path}:{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "PYTHONPATH": str(ROOT), "HOME": str(tmp_path)}

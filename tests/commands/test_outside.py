@@ -21,7 +21,7 @@ async def test_a_demo_leaves_nothing_but_fetched_objects_in_the_home(shell: Shel
             del shell.environment[name]
         shell.environment |= {"HOME": str(home), "TMPDIR": str(temporary)}
         small = ["--users", "2", "--examples", "2", "--rounds", "1", "--quorum", "1"]
-        command = [sys.executable, "-m", "fedbus.cli", "demo", *small, "--clients", "browser:1,native:1"]
+        command = [sys.executable, "-m", "fedbus", "demo", *small, "--clients", "browser:1,native:1"]
         # A new process, because a forked one may have chosen its temporary folder before.
         demo = await shell.start_program(*command, "--out", "out")
         assert await demo.ended(within_s=90) == 0, demo.said

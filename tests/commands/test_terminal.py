@@ -36,7 +36,7 @@ async def in_a_terminal(
     termios.tcsetattr(theirs, termios.TCSANOW, modes)
     kept = {name: value for name, value in shell.environment.items() if name != "COLUMNS"}
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "fedbus.cli", *words),
+        *(sys.executable, "-m", "fedbus", *words),
         cwd=shell.folder,
         env={**kept, "TERM": "xterm", **environment},
         stdin=theirs,

@@ -48,7 +48,7 @@ class Prepared(NamedTuple):
 
 def fedbus(*arguments: object, **env: str) -> str:
     done = subprocess.run(
-        [sys.executable, "-m", "fedbus.cli", *map(str, arguments)],
+        [sys.executable, "-m", "fedbus", *map(str, arguments)],
         capture_output=True,
         text=True,
         timeout=1_500,

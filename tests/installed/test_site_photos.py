@@ -62,7 +62,7 @@ async def test_a_site_reviews_trains_and_predicts_without_the_whole_fedbus(shell
 
     async def start(line: str) -> Running:
         # With -S, Python does not see this environment.
-        python = (sys.executable, "-S", "-P", "-m", "fedbus.cli")
+        python = (sys.executable, "-S", "-P", "-m", "fedbus")
         return await shell.start_program(*python, *line.split(), PYTHONPATH=str(packages))
 
     async def output(line: str, *, code: int = 0) -> str:

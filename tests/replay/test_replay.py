@@ -91,7 +91,7 @@ def test_the_order_of_the_updates_does_not_change_the_model(recorded_run: Record
 
 def test_fedbus_replay_ends_with_the_recorded_models_digest(recorded_run: RecordingContent) -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "fedbus.cli", "replay", str(SMALL_RUN)],
+        [sys.executable, "-m", "fedbus", "replay", str(SMALL_RUN)],
         capture_output=True,
         text=True,
         timeout=60,

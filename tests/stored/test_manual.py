@@ -27,6 +27,7 @@ REMOVED_FROM_PYTHON = {
     *("settings.PrepareOptions.distinct", "settings.PrepareOptions.gaps", "settings.SourcesSettings.sites"),
 }
 """The changelog has the replacements of these names, and of all others below."""
+REMOVED_MODULES = {"fedbus.tools.scenario.photos"}
 REMOVED_FROM_EVENTS = ("FORM", "SAID_BY")
 REMOVED_KEYWORDS = (("Fedbus", "page"), ("prepare", "distinct"), ("prepare", "gaps"))
 REMOVED_OPTIONS = {
@@ -53,7 +54,7 @@ def test_each_import_works() -> None:
     for module, imported in re.findall(r"from (fedbus[\w.]*) import (\w+(?:, \w+)*)", PAGES):
         names.update(f"{module}.{name}" for name in imported.split(", "))
     assert "fedbus.strategies.Strategy" in names
-    for name in names - {"fedbus.agents.NAME"}:
+    for name in names - {"fedbus.agents.NAME", *REMOVED_MODULES}:
         pkgutil.resolve_name(name)
 
 

@@ -16,16 +16,17 @@ from fedbus.bus.process.children import kill_and_close
 from fedbus.system import AGENTS
 from fedbus.system.local_system import System, role_of
 
-TOOLS = Path(__file__).resolve().parents[2]
+FEDBUS = Path(__file__).resolve().parents[2]
 USED_BY: dict[Path, Sequence[str]] = {
     **{PACKAGES / name: AGENTS for name in ("bus", "agents", "artifacts", "data")},
     **{Path(str(kinds.__file__)).resolve().parent: AGENTS for kinds in extension_modules("run_kinds")},
     **{PACKAGES / "agents" / agent: [agent] for agent in AGENTS},
     PACKAGES / "agents" / "client": [],
     PACKAGES / "agents" / "helper": [],
-    # The gateway serves the dashboard, which uses the other tools.
-    TOOLS: ["gateway"],
-    TOOLS / "cli": [],
+    # The gateway serves the dashboard, which uses most other packages.
+    FEDBUS: ["gateway"],
+    FEDBUS / "api": [],
+    FEDBUS / "cli": [],
 }
 """The agents that run the Python files of each folder. The innermost folder counts."""
 DASHBOARD_FOLDER = PACKAGES / "browser_client"

@@ -1,1 +1,1 @@
-"""TODO."""
+"""Read a run's datasets, and check them against its model and each other."""

@@ -1,1 +1,1 @@
-"""TODO."""
+"""Prepare datasets from files as people have them."""

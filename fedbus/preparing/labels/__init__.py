@@ -1,1 +1,1 @@
-"""TODO."""
+"""Give the photos of a new run their sides and their labels."""

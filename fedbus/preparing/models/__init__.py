@@ -1,1 +1,1 @@
-"""TODO."""
+"""Build the model of a new run, and choose how its head learns."""

@@ -1,1 +1,1 @@
-"""TODO."""
+"""Collect what the requester reads before a run starts."""

@@ -1,1 +1,1 @@
-"""TODO."""
+"""Prepare runs whose examples stay at sites."""

@@ -1,1 +1,1 @@
-"""TODO."""
+"""Prepare fits and studies."""

@@ -1,1 +1,1 @@
-"""TODO."""
+"""Put the parts of a report into sentences and tables."""

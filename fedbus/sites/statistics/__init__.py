@@ -1,1 +1,1 @@
-"""TODO."""
+"""A site's work in fits and studies."""

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.language_server import editor_in
+from tests.support.packages import PACKAGES
 
 pytestmark = pytest.mark.large
 ROOT = Path(__file__).resolve().parents[3]
@@ -32,7 +33,7 @@ def test_go_to_definition_opens_the_real_file(editor):
 @pytest.mark.full
 def test_a_rename_changes_each_use_once(editor, start):
     expected = {}
-    for path in [*ROOT.glob("agents/**/*.py"), *ROOT.glob("fedbus/tools/**/*.py"), *ROOT.glob("tests/**/*.py")]:
+    for path in (path for folder in (*PACKAGES, "tests") for path in (ROOT / folder).rglob("*.py")):
         if uses := re.findall(rf'\b{NAME}\b(?!["`])', path.read_text()):
             expected[str(path.relative_to(ROOT))] = len(uses)
     assert expected.keys() >= {DEFINING, USING}

@@ -1,9 +1,9 @@
-"""Check the generated part of docs/project/architecture.md."""
+"""Check that a newcomer finds each package on the map, and that it explains itself."""
 
 from __future__ import annotations
 
-import subprocess
-import sys
+import ast
+import pkgutil
 from pathlib import Path
 
 from tests.support.packages import PACKAGES
@@ -11,20 +11,20 @@ from tests.support.packages import PACKAGES
 ROOT = Path(__file__).parents[3]
 
 
-def test_the_page_is_up_to_date() -> None:
-    checked = subprocess.run(
-        [sys.executable, str(ROOT / "generators" / "draw_architecture.py"), "--check"],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-        cwd=ROOT,
-    )
-    assert checked.returncode == 0, checked.stderr
+def test_every_package_is_on_the_map() -> None:
+    page = (ROOT / "CONTRIBUTING.md").read_text()
+    folders = page.partition("## Where things go")[2].split("```")[1].split()
+    assert len(PACKAGES) > 15
+    assert [package for package in PACKAGES if f"{Path(package).name}/" not in folders] == []
 
 
-def test_every_package_is_on_the_page() -> None:
-    page = (ROOT / "docs/project/architecture.md").read_text()
-    packages = [path.parent for folder in PACKAGES for path in (ROOT / folder).rglob("__init__.py")]
-    assert len(packages) > 15
-    assert [path for path in packages if f"| `{path.relative_to(ROOT)}` |" not in page] == []
+def test_no_package_has_more_than_a_quarter_of_the_python() -> None:
+    lines = {name: sum(file.read_text().count("\n") for file in (ROOT / name).rglob("*.py")) for name in PACKAGES}
+    assert max(lines.values()) <= sum(lines.values()) / 4, lines
+
+
+def test_a_package_of_several_modules_names_the_one_to_open_first() -> None:
+    for file in (file for name in PACKAGES for file in (ROOT / name).rglob("__init__.py")):
+        parts = [module.name for module in pkgutil.iter_modules([file.parent])]
+        docstring = ast.get_docstring(ast.parse(file.read_text())) or ""
+        assert len(parts) < 3 or any(f"``{part}" in docstring for part in parts), file

@@ -65,7 +65,7 @@ def test_a_repeated_question_gets_the_same_noise_and_the_budget_outlasts_a_resta
         Asked(restarted(site), name="second", row_epsilon=2.5)
 
 
-@pytest.mark.parametrize("writer", ["budget", "private.releases"])
+@pytest.mark.parametrize("writer", ["budget", "statistics.private.releases"])
 def test_a_crash_before_either_write_costs_one_answer_in_all(writer, monkeypatch):
     site = site_with(cohort(0))
     study = Asked(site)

@@ -252,7 +252,7 @@ import fedbus.cli.sites.site_start, fedbus.sites.summaries
 limit = psutil.Process().memory_info().vms + 150_000_000
 resource.setrlimit(resource.RLIMIT_AS, (limit, limit))
 sys.argv[1:] = "site join --data bern{ending} --show".split()
-import runpy; runpy.run_module("fedbus.cli", run_name="__main__")
+import runpy; runpy.run_module("fedbus", run_name="__main__")
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
     line, _hint = done.stderr.splitlines()

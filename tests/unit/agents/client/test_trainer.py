@@ -207,7 +207,7 @@ def test_an_unknown_engine_is_refused_before_there_is_a_task(objects: Objects) -
     "command",
     [
         ["fedbus.agents.client", "--engine", "quick"],
-        ["fedbus.cli", "client", "--native", "1", "--engine", "quick"],
+        ["fedbus", "client", "--native", "1", "--engine", "quick"],
     ],
 )
 def test_a_client_with_an_unknown_engine_exits_with_the_error_code(command: list[str], tmp_path: Path) -> None:

@@ -88,7 +88,10 @@ def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
         (
             [
                 PREDICT,
-                *(f"fedbus.sites.{name}" for name in ("head_learner", "private.learner", "private.summary")),
+                *(
+                    f"fedbus.sites.{name}"
+                    for name in ("head_learner", "statistics.private.learner", "statistics.private.summary")
+                ),
             ],
             "tables",
         ),

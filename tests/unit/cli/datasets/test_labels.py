@@ -288,7 +288,7 @@ def test_ctrl_c_says_that_the_answers_are_kept_and_a_terminal_shows_the_progress
     command = [
         sys.executable,
         "-m",
-        "fedbus.cli",
+        "fedbus",
         "data",
         "labels",
         "run",

@@ -220,7 +220,7 @@ def test_the_help_of_agents_names_the_variable_of_the_gateways_port() -> None:
 
 
 def test_the_help_names_every_command() -> None:
-    done = subprocess.run([sys.executable, "-m", "fedbus.cli", "--help"], capture_output=True, text=True, timeout=60)
+    done = subprocess.run([sys.executable, "-m", "fedbus", "--help"], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0
     for command in ("demo", "up", "agent", "run", "round", "client", "watch", "record", "replay", "report", "doctor"):
         assert command in done.stdout

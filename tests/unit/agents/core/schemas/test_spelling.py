@@ -33,7 +33,7 @@ def test_one_conflict_has_an_option_in_a_command_and_a_key_elsewhere(tmp_path: P
     assert of_file.hint == raised.value.hint == "for 80 %, write `stop_at=0.8`"
 
 
-@pytest.mark.parametrize("package", ["agents/core/rounds", "fedbus/starting", "fedbus/preparing"])
+@pytest.mark.parametrize("package", ["agents/core/rounds", "fedbus/requests", "fedbus/preparing", "fedbus/starting"])
 def test_messages_name_only_settings_that_exist(package: str) -> None:
     keys = set()
     for path in (PACKAGES / package).rglob("*.py"):
