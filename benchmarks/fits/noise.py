@@ -32,10 +32,10 @@ from fedbus.sites.common_schema import merged_schema
 from fedbus.sites.learner import SiteSetup
 from fedbus.sites.statistics.private.summary import pay_for_summary, private_summary
 from fedbus.statistics.fits.formula import Rows, formula_of
+from fedbus.statistics.fits.likelihoods.row_terms import log_probabilities
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.noisy.fit import NoisyFit
 from fedbus.statistics.fits.registry import fit_named
-from fedbus.statistics.fits.row_terms import log_probabilities
 
 EPSILONS = (3.0, 8.0)
 

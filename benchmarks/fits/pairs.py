@@ -28,9 +28,9 @@ from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.statistics.fits.formula import Rows as FitRows
 from fedbus.statistics.fits.formula import Variable, formula_of
+from fedbus.statistics.fits.likelihoods.row_terms import log_probabilities
 from fedbus.statistics.fits.local import fitted_alone
 from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.row_terms import log_probabilities
 
 PAIRS = 5
 QUARTILES = (0.25, 0.5, 0.75)

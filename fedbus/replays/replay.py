@@ -19,13 +19,13 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.replays.dispatching import DispatcherReplay
 from fedbus.replays.evaluations import EvaluatorReplay, HeldOut
+from fedbus.replays.gateway import GatewayReplay
 from fedbus.replays.helpers import replay_helpers
 from fedbus.replays.labelling import LabellerReplay
 from fedbus.replays.outcome import ROLES, Replay, Role
 from fedbus.replays.pooling import PoolingReplay
 from fedbus.replays.recorded import Objects, find_object, recorded_start
 from fedbus.replays.rounds import LOST_OBJECT_CODES, AggregatorReplay
-from fedbus.replays.single_events import GatewayReplay
 from fedbus.runs.fit_result import result_in
 from fedbus.statistics.studies.results import StudyResult
 

@@ -49,12 +49,12 @@ from fedbus.replays.dispatching import DispatcherReplay
 from fedbus.replays.dry_run import DryRun
 from fedbus.replays.earlier_rules import without_later_fields
 from fedbus.replays.evaluations import EvaluatorReplay
+from fedbus.replays.gateway import GatewayReplay
 from fedbus.replays.helpers import replay_helpers
 from fedbus.replays.outcome import Replay
 from fedbus.replays.pooling import PoolingReplay
 from fedbus.replays.recorded import first_start
 from fedbus.replays.rounds import LOST_OBJECT_CODES, AggregatorReplay, state_digest
-from fedbus.replays.single_events import GatewayReplay
 
 MOST_GAPS = 100
 """Most missing events that are reported one by one."""

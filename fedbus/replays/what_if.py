@@ -39,7 +39,7 @@ from fedbus.data.wording import some_of
 from fedbus.replays.bundled_objects import examples_and_model
 from fedbus.replays.evaluations import HeldOut
 from fedbus.replays.recorded import Objects, find_model, find_object, recorded_start
-from fedbus.replays.replay_evaluation import opened_held_out
+from fedbus.replays.scoring import opened_held_out
 from fedbus.result_tables.typed import ResultTable
 from fedbus.runs.models import ModelUnknownError, listed
 

@@ -38,7 +38,7 @@ from fedbus.bus.schemas.values import Ref
 from fedbus.runs.lookup import await_event, end_of, events_so_far, find_run
 from fedbus.runs.models import RoundChoice, find_models
 from fedbus.runs.steering import RoundRefusedError, check_round, local_user
-from fedbus.visitors.removal_words import parts_in
+from fedbus.visitors.removals import parts_in
 
 ATTEMPTS = 5
 """Attempts to request the next round before the dispatcher or another operator does."""

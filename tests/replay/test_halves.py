@@ -20,7 +20,7 @@ from fedbus.bus.recording.files import RecordingContent, load_recording, record
 from fedbus.experiments.measures import BEST, RunMeasure
 from fedbus.experiments.scores import read_scores
 from fedbus.replays.replay import replay_run
-from fedbus.replays.replay_evaluation import recorded_held_out
+from fedbus.replays.scoring import recorded_held_out
 from fedbus.runs.views.run import RunView
 from fedbus.simulation.simulate import SimulationOptions, simulate
 from fedbus.sites.common_schema import merged_schema

@@ -28,7 +28,7 @@ from fedbus.cli.shared.run_source import KEPT_FROM, NO_UPDATES, recording_path
 from fedbus.replays.outcome import ROLES, Replay, Role
 from fedbus.replays.recorded import first_start, recorded_start
 from fedbus.replays.replay import replay_run
-from fedbus.replays.replay_evaluation import recorded_held_out
+from fedbus.replays.scoring import recorded_held_out
 from fedbus.replays.what_if import OtherAggregation
 
 SHOWN_DIFFERENCES = 50

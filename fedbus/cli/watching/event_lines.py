@@ -45,7 +45,7 @@ from fedbus.runs.views.privacy import privacy_of
 from fedbus.runs.views.round import RoundView, seconds_between
 from fedbus.runs.views.run import RunView
 from fedbus.runs.views.visitors import VisitorsView
-from fedbus.visitors.removal_words import parts_in
+from fedbus.visitors.removals import parts_in
 
 SHOWN_REJECTIONS = 3
 """Rejections of a round that get their own line. A faulty client could cause many, so the round's line counts them."""

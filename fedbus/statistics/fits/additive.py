@@ -14,12 +14,12 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import MAX_STEPS
 from fedbus.data.wording import quoted
 from fedbus.statistics.fits.basis import MAX_KNOTS, Curve, Levels, Term
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.interface import FitFailedError, Solved
 from fedbus.statistics.fits.knots import grid_of, knots_of
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
 from fedbus.statistics.fits.model import StepOrigin, TableModel
 from fedbus.statistics.fits.newton import NewtonStep, newton_step
 from fedbus.statistics.fits.smoothing import Penalties

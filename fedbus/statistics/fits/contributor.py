@@ -12,8 +12,8 @@ from fedbus.data.person_counts import Persons
 from fedbus.statistics.fits.description import Description, Totals, VariableSums
 from fedbus.statistics.fits.formula import Rows
 from fedbus.statistics.fits.knots import counts_on, grid_of
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.row_support import Support
 from fedbus.statistics.fits.step_sums import derivatives_of, packed_step
 
 

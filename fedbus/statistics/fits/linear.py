@@ -11,7 +11,6 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.wording import quoted
-from fedbus.statistics.fits import failures
 from fedbus.statistics.fits.basis import Basis, Levels, Slope, Term
 from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.fits.description import Description, VariableSums
@@ -20,6 +19,7 @@ from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.interface import FitFailedError
 from fedbus.statistics.fits.model import StepOrigin, TableModel
 from fedbus.statistics.fits.newton import NewtonStep
+from fedbus.statistics.fits.results import failures
 from fedbus.statistics.fits.site_intercepts import are_intercepts, terms_within_sites
 from fedbus.statistics.fits.step_sums import StepTotal
 from fedbus.statistics.fits.table_fit import TableFit

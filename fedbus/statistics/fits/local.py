@@ -14,12 +14,12 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.additive import UnreportedAdditiveFit
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Rows
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.registry import fit_named
-from fedbus.statistics.fits.row_support import Support
 from fedbus.statistics.fits.site_intercepts import are_intercepts, of_slopes
 from fedbus.statistics.fits.step_sums import derivatives_of
 

@@ -8,7 +8,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.algebra import applied, dot, inverse, quadratic
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.statistics.fits.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
 
 _LONGEST_MOVE = 2.0
 """Most that a step changes a coefficient. With a rare class, longer steps overshoot, and each costs several rounds."""

@@ -8,7 +8,7 @@ from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.statistics.fits.noisy.fit import NoisyFit, noisy_fit_of
 from fedbus.statistics.fits.registry import fit_named
-from fedbus.statistics.fits.shared_minimum import SharedMinimumFit, shared_minimum_fit_of
+from fedbus.statistics.fits.shared_minimum.fit import SharedMinimumFit, shared_minimum_fit_of
 from fedbus.statistics.fits.table_fit import TableFit
 
 

@@ -17,11 +17,11 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.algebra import applied, dot, inverse, product
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.basis import Basis, Term
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.families.family import RowFamily
 from fedbus.statistics.fits.formula import Rows
-from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.row_support import Support
 
 _ROUNDING = 1e-10
 """A smaller weight vanishes in the sums. It belongs to a class that the site lacks."""

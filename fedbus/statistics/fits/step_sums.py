@@ -14,11 +14,11 @@ from fedbus.agents.core.learning.algebra import product
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.basis import Basis
 from fedbus.statistics.fits.clusters import clusters_of, score_products
-from fedbus.statistics.fits.derivatives import Derivatives, packed_length
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Rows
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives, packed_length
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.row_support import Support
 from fedbus.statistics.fits.site_intercepts import OwnIntercepts, joined, joining
 
 _COUNTS = 2

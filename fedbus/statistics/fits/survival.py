@@ -13,10 +13,10 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.data.tables.schema import EVENT
 from fedbus.statistics.fits.basis import Basis
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.formula import Formula, Rows
-from fedbus.statistics.fits.risk_sets import PartialLikelihood, RiskSets, relative_log_risks
-from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.risk_sets import PartialLikelihood, RiskSets, relative_log_risks
+from fedbus.statistics.fits.likelihoods.row_support import Support
 
 
 def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:

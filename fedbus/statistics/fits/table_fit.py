@@ -17,18 +17,18 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitAnswer, FitName, FitResult
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.statistics.fits import failures
 from fedbus.statistics.fits.basis import Basis, Term
 from fedbus.statistics.fits.contributor import Contributor
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description, description_length
-from fedbus.statistics.fits.effects import effects_of
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, Rows
 from fedbus.statistics.fits.interface import Fit, FitFailedError, Solved
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
 from fedbus.statistics.fits.model import StepOrigin, TableModel, read_model
 from fedbus.statistics.fits.newton import NewtonStep, newton_step
-from fedbus.statistics.fits.notes import methods_of, notes_on
+from fedbus.statistics.fits.results import failures
+from fedbus.statistics.fits.results.effects import effects_of
+from fedbus.statistics.fits.results.notes import methods_of, notes_on
 from fedbus.statistics.fits.step_sums import StepTotal, step_length
 
 _WORSE = 1 + 1e-6

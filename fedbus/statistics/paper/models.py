@@ -16,7 +16,7 @@ from fedbus.statistics.estimate_text import (
     statistic_text,
     with_decimals,
 )
-from fedbus.statistics.fits.site_notes import NOT_ADJUSTED
+from fedbus.statistics.fits.results.site_notes import NOT_ADJUSTED
 from fedbus.statistics.paper.blocks import Grid, Row, Table
 from fedbus.statistics.paper.entries import capital, sentences, short_name, size_text, subgroup_text
 from fedbus.statistics.studies.models.design import term_name

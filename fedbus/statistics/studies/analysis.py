@@ -11,7 +11,7 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.person_counts import UNKNOWN
-from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from fedbus.statistics.studies.expressions import Frame, Mask, are_true, values_of
 from fedbus.statistics.studies.plan import Entry, PlanVariable, StudyPlan
 from fedbus.statistics.studies.refusals import AnalysisRefusedError

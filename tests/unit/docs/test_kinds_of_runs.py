@@ -36,7 +36,7 @@ MAY_READ_THE_KIND = (
     "browser_client/src/dashboard/wording.ts",
     # These repeat what agents compute, or load a model.
     "fedbus/replays/",
-    "fedbus/replays/replay_evaluation.py",
+    "fedbus/replays/scoring.py",
     "fedbus/reports/privacy_audit.py",
     "fedbus/models/run_model.py",
     "fedbus/replays/verify.py",

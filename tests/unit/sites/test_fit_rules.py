@@ -14,9 +14,9 @@ from fedbus.sites.statistics.fits.contributor import GuardedContributor
 from fedbus.sites.statistics.fits.reading import ReadRows
 from fedbus.sites.statistics.fits.rows import exact_rows, guarded_rows
 from fedbus.statistics.fits.basis import Basis, Curve, Levels, Slope
-from fedbus.statistics.fits.derivatives import Derivatives, packed_length
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.interface import FitFailedError
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives, packed_length
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.registry import fit_named
 from tests.unit.statistics.fits.test_solving import rows_of, solve

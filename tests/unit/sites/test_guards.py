@@ -24,7 +24,7 @@ from fedbus.sites.statistics.fits.rare import merge_rare_values, with_grouped_nu
 from fedbus.sites.statistics.fits.reading import ReadRows
 from fedbus.sites.statistics.fits.small_cells import small_cells
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
-from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from tests.support.builders import config, run_started
 from tests.unit.agents.core.privacy.protected_run import ASYNCHRONOUS, ProtectedRun, protected_config
 

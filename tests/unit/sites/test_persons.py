@@ -28,7 +28,7 @@ from fedbus.sites.statistics.fits.projection import projection_of
 from fedbus.sites.summaries import summary_of
 from fedbus.statistics.fits.basis import Basis, Curve
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
-from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from tests.unit.sites.test_changed_data import objection
 from tests.unit.sites.test_exact_fits import APPROVED, SHARED, agreed, edit, fit, refusal, sites
 from tests.unit.sites.test_fits import command, events

@@ -15,11 +15,11 @@ from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.table import Table
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
+from fedbus.statistics.fits.likelihoods.row_terms import class_intercepts, logistic_terms
 from fedbus.statistics.fits.linear import LinearFit
 from fedbus.statistics.fits.local import derivatives_at, without_held_out
 from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.model import TableModel, read_model
-from fedbus.statistics.fits.row_terms import class_intercepts, logistic_terms
 from fedbus.statistics.paper.document import Paper
 from fedbus.statistics.paper.terminal import study_summary
 from tests.unit.sites.test_exact_fits import agreed, edit, fit, refusal, sites

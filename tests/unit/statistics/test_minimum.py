@@ -8,8 +8,8 @@ import pytest
 from fedbus.agents.core.learning.small_cells import Spread, are_classes_shown, has_few_unusual, is_nearly_constant
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
-from fedbus.statistics.fits.row_support import EXTREME_PREDICTOR, Support, fewest_rows
-from fedbus.statistics.fits.total_counts import TotalCounts, counts_length
+from fedbus.statistics.fits.likelihoods.row_support import EXTREME_PREDICTOR, Support, fewest_rows
+from fedbus.statistics.fits.shared_minimum.total_counts import TotalCounts, counts_length
 from fedbus.statistics.studies import subsets
 from fedbus.statistics.studies.standing_out import Apart, all_and_unusual, differing, minority, standing_out
 from fedbus.statistics.studies.subsets import ClosePair, SiteSubsets, Subset

@@ -22,11 +22,11 @@ from fedbus.sites.statistics.fits.guards import StepRecord, step_objection
 from fedbus.sites.statistics.fits.projection import Projection, projection_of
 from fedbus.statistics.fits.basis import Basis
 from fedbus.statistics.fits.contributor import Contributor
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description, Totals
 from fedbus.statistics.fits.interface import random_sums
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.row_support import Support
 from fedbus.statistics.fits.step_sums import derivatives_of, packed_step, step_length
 
 log = logging.getLogger(__name__)

@@ -11,7 +11,7 @@ from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.process.files import write_atomically
 from fedbus.sites.learner import SiteProblemError, SiteRun
-from fedbus.statistics.fits.row_support import EXTREME_PREDICTOR, Support
+from fedbus.statistics.fits.likelihoods.row_support import EXTREME_PREDICTOR, Support
 
 
 class _ReleasedSteps(BaseModel):

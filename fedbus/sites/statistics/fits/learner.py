@@ -31,7 +31,7 @@ from fedbus.statistics.fits.interface import FitFailedError, SumsTooLargeError, 
 from fedbus.statistics.fits.local import fitted_alone, without_held_out
 from fedbus.statistics.fits.model import TableModel, read_model
 from fedbus.statistics.fits.registry import fit_named
-from fedbus.statistics.fits.shared_minimum import shared_minimum_fit_of
+from fedbus.statistics.fits.shared_minimum.fit import shared_minimum_fit_of
 
 _REMEDY = "to take part, approve its small cells (fedbus site approve --small-cells)"
 _ROWS_FOR_PROGRESS = 1_000

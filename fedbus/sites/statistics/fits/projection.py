@@ -19,10 +19,10 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.data.person_counts import Persons
 from fedbus.data.sites.ranked import Ranked
 from fedbus.statistics.fits.basis import Basis, Curve, Levels
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.formula import Rows, Variable
-from fedbus.statistics.fits.merging_additive import LevelMerge
-from fedbus.statistics.fits.row_support import ROWS_PER_PARAMETER, effective_count
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.row_support import ROWS_PER_PARAMETER, effective_count
+from fedbus.statistics.fits.shared_minimum.merging_additive import LevelMerge
 
 _SHARE_OF_DETAIL = 0.1
 """The part of the missing detail's variance that is penalised. All of it would be right only if that detail had no

@@ -15,7 +15,7 @@ from fedbus.data.person_counts import Persons
 from fedbus.data.sites.ranked import Ranked
 from fedbus.data.sites.summary import FEW_VALUES
 from fedbus.statistics.fits.formula import Rows, Variable
-from fedbus.statistics.fits.merging_additive import LevelMerge
+from fedbus.statistics.fits.shared_minimum.merging_additive import LevelMerge
 
 
 class Merged(NamedTuple):

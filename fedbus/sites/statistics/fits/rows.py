@@ -16,7 +16,7 @@ from fedbus.sites.statistics.fits.rare import merge_rare_values, with_grouped_nu
 from fedbus.sites.statistics.fits.reading import ReadRows
 from fedbus.sites.statistics.fits.small_cells import have_rare_word
 from fedbus.statistics.fits.formula import LABEL, Rows
-from fedbus.statistics.fits.merging_additive import LevelMerge
+from fedbus.statistics.fits.shared_minimum.merging_additive import LevelMerge
 from fedbus.statistics.fits.table_fit import TableFit
 
 

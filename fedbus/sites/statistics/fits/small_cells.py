@@ -20,7 +20,7 @@ from fedbus.sites.statistics.fits.reading import ReadRows, Words
 from fedbus.statistics.fits.description import LONGEST_NAME
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import LABEL, MISSING, Variable
-from fedbus.statistics.fits.row_support import fewest_rows
+from fedbus.statistics.fits.likelihoods.row_support import fewest_rows
 
 _SHOWN_CELLS = 20
 

@@ -27,7 +27,7 @@ from fedbus.sites.statistics.studies.numbering import numbered
 from fedbus.sites.statistics.studies.plain_words import PlainWords, name_in_words
 from fedbus.sites.statistics.studies.reading import ReadFrame
 from fedbus.sites.statistics.studies.screen import is_kept_back
-from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from fedbus.statistics.studies.analysis import Part
 from fedbus.statistics.studies.descriptions.baseline import with_value_of
 from fedbus.statistics.studies.expressions import ColumnValue, columns_of

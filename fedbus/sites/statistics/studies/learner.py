@@ -19,7 +19,7 @@ from fedbus.sites.statistics.studies.reading import read_frame
 from fedbus.sites.statistics.studies.remarks import answer_of, own_cells_of
 from fedbus.sites.statistics.studies.screen import checked_study, requested_study
 from fedbus.statistics.fits.interface import as_integers
-from fedbus.statistics.fits.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from fedbus.statistics.studies.contributor import StudyContributor
 from fedbus.statistics.studies.fit import StudyFit
 from fedbus.statistics.studies.limits import MAX_STUDY_ROUNDS

@@ -16,10 +16,10 @@ from fedbus.artifacts.task_type_names import SURVIVAL
 from fedbus.data.tables.schema import EVENT, TableSchema
 from fedbus.data.wording import number_of, quoted
 from fedbus.statistics.fits import survival
-from fedbus.statistics.fits.concordance import concordance
 from fedbus.statistics.fits.description import Description
 from fedbus.statistics.fits.families.family import WALD_TESTS, ExportedOutput, Family, FamilyRefusal, Titles
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows
+from fedbus.statistics.fits.likelihoods.concordance import concordance
 from fedbus.statistics.fits.model import TableModel
 
 

@@ -18,13 +18,13 @@ from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.data.tables.schema import TableSchema
 from fedbus.statistics.fits.basis import Basis
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description
 from fedbus.statistics.fits.formula import Formula, Rows
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_terms import RowTerms
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.network_outputs import outputs_and_labels
-from fedbus.statistics.fits.row_support import Support
-from fedbus.statistics.fits.row_terms import RowTerms
 
 WALD_TESTS = "Intervals and p-values come from Wald tests."
 

@@ -12,13 +12,13 @@ from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.data.tables.schema import TableSchema
 from fedbus.data.wording import quoted
 from fedbus.statistics.fits.basis import Basis
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description
 from fedbus.statistics.fits.families.family import ExportedOutput, RowFamily, Titles
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_terms import RowTerms, least_squares_terms
 from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.row_support import Support
-from fedbus.statistics.fits.row_terms import RowTerms, least_squares_terms
 
 
 class _LeastSquares(RowFamily):

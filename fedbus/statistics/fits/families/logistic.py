@@ -16,13 +16,12 @@ from fedbus.artifacts.graph_names import LOGITS
 from fedbus.data.tables.schema import ClassLabel, TableSchema
 from fedbus.data.wording import number_of, quoted
 from fedbus.statistics.fits.basis import Basis
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description
 from fedbus.statistics.fits.families.family import WALD_TESTS, ExportedOutput, RowFamily, Titles
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows
-from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.row_support import Support
-from fedbus.statistics.fits.row_terms import (
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_terms import (
     RowTerms,
     class_intercepts,
     log_probabilities,
@@ -30,6 +29,7 @@ from fedbus.statistics.fits.row_terms import (
     logits_of,
     weighted_squares,
 )
+from fedbus.statistics.fits.model import TableModel
 
 
 def _class_counts(rows: Rows) -> Integers:

@@ -22,7 +22,6 @@ import numpy as np
 from fedbus.agents.core.learning.algebra import applied, dot, positive_part, product
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import FitName
-from fedbus.statistics.fits import failures
 from fedbus.statistics.fits.basis import Basis
 from fedbus.statistics.fits.formula import Formula, Variable
 from fedbus.statistics.fits.interface import FitFailedError
@@ -30,6 +29,7 @@ from fedbus.statistics.fits.noisy.bounded_sums import corners_of
 from fedbus.statistics.fits.noisy.histograms import moments_of, shares_of
 from fedbus.statistics.fits.noisy.terms import InputFeatures, additive_encoding, linear_encoding
 from fedbus.statistics.fits.noisy_state import Features, Histogram, NoisyPredictor, NoisyState
+from fedbus.statistics.fits.results import failures
 
 _SQUARED_LENGTH = 1.3
 """The mean squared length of a row's features. Shorter rows waste their bound, and longer ones lose weight."""

@@ -26,7 +26,6 @@ from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.row_budget import cost_of, deviation_for
 from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.statistics.fits import failures
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, Rows
 from fedbus.statistics.fits.interface import Fit, FitFailedError, Solved
@@ -46,6 +45,7 @@ from fedbus.statistics.fits.noisy.steps import NoisySteps
 from fedbus.statistics.fits.noisy_schedule import COUNT_ROUNDS, ROUNDS, SHARES, Stage
 from fedbus.statistics.fits.noisy_state import Curvature, Gradient, NoisyState
 from fedbus.statistics.fits.registry import fit_named
+from fedbus.statistics.fits.results import failures
 from fedbus.statistics.fits.table_fit import TableFit
 
 _FEWEST_ROWS = 5.0

@@ -11,7 +11,6 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import Characteristic, FitResult, RowsDescription
 from fedbus.data.wording import quoted, some_of
 from fedbus.statistics.fits.description import LONGEST_NAME
-from fedbus.statistics.fits.effects import Estimates, effects_from
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import MISSING, Formula
 from fedbus.statistics.fits.interface import Solved
@@ -19,6 +18,7 @@ from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.noisy.design import Design
 from fedbus.statistics.fits.noisy.histograms import fixed_knots
 from fedbus.statistics.fits.noisy_state import NoisyState
+from fedbus.statistics.fits.results.effects import Estimates, effects_from
 from fedbus.statistics.fits.table_fit import TableFit
 
 _SHOWN_NAMES = 20

@@ -17,7 +17,7 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.small_cells import is_small
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.wording import number_of
-from fedbus.statistics.fits.risk_sets import Indices
+from fedbus.statistics.fits.likelihoods.risk_sets import Indices
 from fedbus.statistics.studies.analysis import Part, SmallCount, StepGuard
 from fedbus.statistics.studies.comparisons.predictions import PredictorCounts, expected_outcomes, predictor_of
 from fedbus.statistics.studies.expressions import Frame, Mask, values_of

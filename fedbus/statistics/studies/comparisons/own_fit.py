@@ -14,7 +14,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
-from fedbus.statistics.fits.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
 from fedbus.statistics.fits.newton import NewtonStep, newton_step
 from fedbus.statistics.studies.analysis import StepGuard
 from fedbus.statistics.studies.models.design import DesignColumn, UsedLevels, design_columns

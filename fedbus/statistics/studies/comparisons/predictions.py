@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.statistics.fits.row_support import EXTREME_PREDICTOR
+from fedbus.statistics.fits.likelihoods.row_support import EXTREME_PREDICTOR
 from fedbus.statistics.studies.analysis import SmallCount, StepGuard
 from fedbus.statistics.studies.expressions import Among, Call, Constant, Expression, call, columns_of, nodes_of
 from fedbus.statistics.studies.limits import MAX_LISTED_VALUES

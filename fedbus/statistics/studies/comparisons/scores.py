@@ -16,7 +16,7 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.bus.schemas.values import Frozen
 from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
-from fedbus.statistics.fits.concordance import pair_counts
+from fedbus.statistics.fits.likelihoods.concordance import pair_counts
 from fedbus.statistics.studies.analysis import StepGuard
 from fedbus.statistics.studies.comparisons.predictions import expected_outcomes, predictor_of
 from fedbus.statistics.studies.models.analysis import ModelAnalysis

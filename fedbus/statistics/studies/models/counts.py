@@ -15,8 +15,8 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.learning.small_cells import Spread, dominating, is_nearly_constant, is_small
 from fedbus.data.wording import number_of, some_of
-from fedbus.statistics.fits.risk_sets import Indices
-from fedbus.statistics.fits.row_support import fewest_rows
+from fedbus.statistics.fits.likelihoods.risk_sets import Indices
+from fedbus.statistics.fits.likelihoods.row_support import fewest_rows
 from fedbus.statistics.studies.analysis import SmallCount
 from fedbus.statistics.studies.expressions import Call, Mask
 from fedbus.statistics.studies.models.design import cell_name, cell_shape, design_columns, factors_of, term_name

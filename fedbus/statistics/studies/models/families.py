@@ -12,7 +12,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.clusters import cluster_correction
-from fedbus.statistics.fits.row_terms import (
+from fedbus.statistics.fits.likelihoods.row_terms import (
     RowTerms,
     least_squares_terms,
     logistic_intercept,

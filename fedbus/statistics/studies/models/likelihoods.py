@@ -9,10 +9,10 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.basis import BLOCK_ROWS
-from fedbus.statistics.fits.derivatives import Derivatives
-from fedbus.statistics.fits.risk_sets import PartialLikelihood, RiskSets
-from fedbus.statistics.fits.row_support import Support
-from fedbus.statistics.fits.row_terms import weighted_squares
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.risk_sets import PartialLikelihood, RiskSets
+from fedbus.statistics.fits.likelihoods.row_support import Support
+from fedbus.statistics.fits.likelihoods.row_terms import weighted_squares
 from fedbus.statistics.studies.models.families import RowFamily
 from fedbus.statistics.studies.models.rows import RegressionRows
 from fedbus.statistics.studies.models.state import Scale

@@ -10,7 +10,7 @@ import numpy as np
 from fedbus.agents.core.learning.algebra import dot, quadratic
 from fedbus.data.wording import quoted, some_of
 from fedbus.statistics.fits.clusters import ENOUGH_CLUSTERS
-from fedbus.statistics.fits.effects import usual_step
+from fedbus.statistics.fits.results.effects import usual_step
 from fedbus.statistics.studies.models.design import INTERCEPT, nesting_of, term_label, term_name
 from fedbus.statistics.studies.models.families import RISK_RATIO, may_model_risks
 from fedbus.statistics.studies.models.reasons import WIDE_RISK_INTERVALS

@@ -9,7 +9,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.clusters import clusters_of
-from fedbus.statistics.fits.risk_sets import Indices
+from fedbus.statistics.fits.likelihoods.risk_sets import Indices
 from fedbus.statistics.studies.analysis import are_complete, are_selected
 from fedbus.statistics.studies.expressions import ColumnValue, Frame, Mask, is_condition, values_of
 from fedbus.statistics.studies.models.design import DesignColumn, cell_name, cell_shape, column_values, factors_of

@@ -10,9 +10,9 @@ from fedbus.agents.core.learning.algebra import SingularError, applied, inverse,
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.data.wording import some_of
 from fedbus.statistics.fits.clusters import sandwich
-from fedbus.statistics.fits.derivatives import Derivatives, packed_length
-from fedbus.statistics.fits.failures import partners_of
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives, packed_length
 from fedbus.statistics.fits.newton import NewtonStep, newton_step
+from fedbus.statistics.fits.results.failures import partners_of
 from fedbus.statistics.studies.models.design import INTERCEPT
 from fedbus.statistics.studies.models.state import Optimum, Origin, VariantState
 from fedbus.statistics.studies.models.variants import TIME_POWERS, Layout, Variant, can_retreat

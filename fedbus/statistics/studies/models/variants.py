@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from fedbus.statistics.fits.derivatives import packed_length
+from fedbus.statistics.fits.likelihoods.derivatives import packed_length
 from fedbus.statistics.studies.expressions import SiteIndex, nodes_of
 from fedbus.statistics.studies.models.design import INTERCEPT, DesignColumn, design_columns, factors_of
 from fedbus.statistics.studies.models.families import FAMILIES

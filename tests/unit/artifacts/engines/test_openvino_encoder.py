@@ -24,7 +24,7 @@ from fedbus.data.dataset import DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.image_format import ImageFormat
 from fedbus.replays.outcome import Difference
 from fedbus.replays.replay import replay_run
-from fedbus.replays.replay_evaluation import recorded_held_out
+from fedbus.replays.scoring import recorded_held_out
 from fedbus.requests.sources import RunSources
 from fedbus.simulation.simulate import SimulationOptions, simulate
 from tests.conftest import BuiltOnce
@@ -179,7 +179,7 @@ def test_a_replay_evaluates_with_the_runs_runtime_or_says_that_it_lacks_it(
     assert runtimes_of(newer) == {runtimes.machine_runtime()}
     assert differences(older) == differences(newer) == []
 
-    monkeypatch.setattr("fedbus.replays.replay_evaluation.machine_runtime", lambda: "openvino 1")
+    monkeypatch.setattr("fedbus.replays.scoring.machine_runtime", lambda: "openvino 1")
     with pytest.raises(EngineUnavailableError, match=runtimes.machine_runtime()):
         differences(newer)
     assert replay_run(newer.events, newer.objects).differences == []

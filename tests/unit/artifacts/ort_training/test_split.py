@@ -15,7 +15,7 @@ from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from tests.support.builders import assigned
 from tests.unit.artifacts.conftest import Built
-from tests.unit.replays.test_event_log_checks import SPEC
+from tests.unit.replays.test_verify import SPEC
 
 Build = Callable[..., Built]
 SPLIT = {"head": (16,), "head-weight": (16,), "last-1": (5, 16), "last-2": (5, 16)}

@@ -28,7 +28,7 @@ EXCUSED = {
     # Only the coordinator gets there.
     f"{CLI}.sites.site_audit": {f"{CLI}.server.audit_trail"},
     PREDICT: {f"{CLI}.results.run_graph"},
-    "fedbus.statistics.fits.effects": {"scipy"},
+    "fedbus.statistics.fits.results.effects": {"scipy"},
     "fedbus.statistics.studies.results.inference": {"scipy"},
     "fedbus.data.tokens": {"fedbus.data.hub_cache", "huggingface_hub", "transformers"},
     # The error for such a file names the package, when the site starts.

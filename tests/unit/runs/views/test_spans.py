@@ -8,7 +8,7 @@ from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.runs.views.run import RunView
 from fedbus.runs.views.spans import Span, spans_of
 from tests.support.builders import RUN, Stream, assigned, config, labelled, planned, run_started
-from tests.unit.runs.views.test_profile import TIMES, stream_of_round, update
+from tests.unit.runs.views.test_round_profile import TIMES, stream_of_round, update
 
 
 def spans(events: list[Stored], number: int = 1) -> list[Span]:

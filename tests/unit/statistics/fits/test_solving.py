@@ -20,20 +20,21 @@ from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS, FitAnswer
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.data.person_counts import UNKNOWN, Persons
-from fedbus.statistics.fits import basis, risk_sets
+from fedbus.statistics.fits import basis
 from fedbus.statistics.fits.clusters import cluster_correction, clusters_of, sandwich, score_products
-from fedbus.statistics.fits.concordance import concordance
-from fedbus.statistics.fits.derivatives import Derivatives
-from fedbus.statistics.fits.effects import usual_step
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.interface import FitFailedError, SumsTooLargeError, as_integers
 from fedbus.statistics.fits.knots import counts_on, grid_of, knots_of
+from fedbus.statistics.fits.likelihoods import risk_sets
+from fedbus.statistics.fits.likelihoods.concordance import concordance
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
 from fedbus.statistics.fits.linear import LinearFit
 from fedbus.statistics.fits.local import derivatives_at, fitted_alone, without_held_out
 from fedbus.statistics.fits.model import read_model
 from fedbus.statistics.fits.newton import newton_step
 from fedbus.statistics.fits.registry import fit_named
+from fedbus.statistics.fits.results.effects import usual_step
 from fedbus.statistics.fits.smoothing import Penalties
 from fedbus.statistics.fits.survival import observed_risk, predicted_risks
 from fedbus.statistics.fits.table_fit import TableFit

@@ -13,13 +13,13 @@ from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.interface import FitFailedError, Solved
+from fedbus.statistics.fits.likelihoods.row_terms import log_probabilities
 from fedbus.statistics.fits.model import read_model
 from fedbus.statistics.fits.noisy import histograms
 from fedbus.statistics.fits.noisy.bounded_sums import features_of, outputs_of, probabilities_of
 from fedbus.statistics.fits.noisy.scores import bounded_scores, scores_in
 from fedbus.statistics.fits.noisy_schedule import SHARES
 from fedbus.statistics.fits.noisy_state import Features, Histogram, NoisyPredictor
-from fedbus.statistics.fits.row_terms import log_probabilities
 
 
 def solved(case: Case, rows: Rows, absent_in: range = range(0)) -> Solved:

@@ -16,9 +16,9 @@ from fedbus.statistics.fits.basis import Levels, Term
 from fedbus.statistics.fits.description import Description, VariableSums
 from fedbus.statistics.fits.interface import Solved
 from fedbus.statistics.fits.knots import grid_of
+from fedbus.statistics.fits.likelihoods.row_support import ROWS_PER_PARAMETER
 from fedbus.statistics.fits.model import CountedPersons, TableModel
 from fedbus.statistics.fits.newton import NewtonStep
-from fedbus.statistics.fits.row_support import ROWS_PER_PARAMETER
 from fedbus.statistics.fits.step_sums import StepTotal
 
 

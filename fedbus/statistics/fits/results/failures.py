@@ -14,13 +14,13 @@ from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, MAX_FIT_CLASSES, WARNING
 from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.statistics.fits.basis import Levels
-from fedbus.statistics.fits.derivatives import Derivatives
 from fedbus.statistics.fits.description import Description, VariableSums
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.interface import FitFailedError
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
 from fedbus.statistics.fits.model import TableModel
-from fedbus.statistics.fits.notes import missing_in_words
+from fedbus.statistics.fits.results.notes import missing_in_words
 from fedbus.statistics.fits.site_intercepts import NO_INFORMATION
 
 _NOTABLE_SHARE = 1e-3

@@ -16,12 +16,12 @@ from fedbus.data.wording import first_of
 from fedbus.statistics.fits.contributor import Contributor
 from fedbus.statistics.fits.formula import Formula
 from fedbus.statistics.fits.interface import Fit, FitFailedError, Solved
-from fedbus.statistics.fits.merging_additive import MergingAdditiveFit
+from fedbus.statistics.fits.likelihoods.row_support import fewest_rows
 from fedbus.statistics.fits.model import CountedPersons, read_model
 from fedbus.statistics.fits.registry import fit_named
-from fedbus.statistics.fits.row_support import fewest_rows
+from fedbus.statistics.fits.shared_minimum.merging_additive import MergingAdditiveFit
+from fedbus.statistics.fits.shared_minimum.total_counts import TotalCounts, counts_length
 from fedbus.statistics.fits.table_fit import TableFit
-from fedbus.statistics.fits.total_counts import TotalCounts, counts_length
 
 _SHOWN_CAUSES = 12
 """Most causes that the reason of a failed run lists, which has a limited length."""

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.integer_sums import Floats
 from fedbus.statistics.fits.basis import BLOCK_ROWS
-from fedbus.statistics.fits.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
 
 Indices = NDArray[np.intp]
 _LOWEST_LOG_RISK = -300.0

@@ -7,8 +7,8 @@ from fedbus.data.person_counts import Persons
 from fedbus.statistics.fits.formula import MISSING, Formula, Rows, Variable
 from fedbus.statistics.fits.interface import FitFailedError
 from fedbus.statistics.fits.linear import LinearFit
-from fedbus.statistics.fits.merging_additive import LevelMerge, MergingAdditiveFit
-from fedbus.statistics.fits.shared_minimum import SharedMinimumFit
+from fedbus.statistics.fits.shared_minimum.fit import SharedMinimumFit
+from fedbus.statistics.fits.shared_minimum.merging_additive import LevelMerge, MergingAdditiveFit
 
 MINIMUM = 10
 WARD = Variable(name="ward", levels=("north", "south", "east", "other"))
