@@ -6,8 +6,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.runs.views.run import RunView
 from fedbus.statistics.paper.document import Paper
 from fedbus.statistics.studies.expressions import SiteIndex, nodes_of
-from fedbus.statistics.studies.plan import Entry, SiteEffectsEntry, StudyPlan
-from fedbus.statistics.studies.plan_checks import variables_of
+from fedbus.statistics.studies.plan import Entry, SiteEffectsEntry, StudyPlan, variables_of
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult
 
 _REFUSED = RefusedResult(reasons=("It has no result. The study's coordinator knows why.",))

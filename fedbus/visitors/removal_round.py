@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.events import RoundFailed, RoundPayload
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.visitors.answer_round import AnswerRound
-from fedbus.visitors.run_kinds import round_before_removal
+from fedbus.visitors.removals import round_before_removal
 
 
 @dataclass

@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.rounds.kinds import FurtherUsers, Population
-from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.visitors import place_name
 from fedbus.visitors.further_places import FurtherPlaces
+from fedbus.visitors.removals import round_before_removal
 from fedbus.visitors.settings import term_conflicts, visitor_conflicts
 
 if TYPE_CHECKING:
@@ -86,8 +86,3 @@ class Visitors(Population):
         assert config.visitors is not None
         round_type = RoundWithRemovals if config.allows_revisions else VisitorRound
         return round_type(started.run, number, config.quorum, period_s=config.visitors.period_s or 0.0)
-
-
-def round_before_removal(data: Payload) -> int:
-    """Return the round that has to end because this event requests a removal, or else 0."""
-    return data.round - 1 if isinstance(data, RoundStarted) and data.without else 0

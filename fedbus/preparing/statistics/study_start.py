@@ -41,8 +41,8 @@ from fedbus.statistics.plans.reading import checked_plan
 from fedbus.statistics.studies.expressions import ColumnValue, Groups, SiteIndex, nodes_of
 from fedbus.statistics.studies.fit import StudyFit
 from fedbus.statistics.studies.model import first_model, read_study
-from fedbus.statistics.studies.plan import StudyPlan
-from fedbus.statistics.studies.plan_checks import PlanError, variables_of
+from fedbus.statistics.studies.plan import StudyPlan, variables_of
+from fedbus.statistics.studies.plan_checks import PlanError
 
 
 def with_plan(run: PreparedRun, path: Path, summaries: Mapping[str, bytes], note: Callable[[str], None]) -> PreparedRun:

@@ -19,8 +19,8 @@ from fedbus.statistics.studies.plan import (
     PlanVariable,
     SiteEffectsEntry,
     ValidationEntry,
+    variables_of,
 )
-from fedbus.statistics.studies.plan_checks import variables_of
 from fedbus.statistics.studies.results import StudyResult
 
 

@@ -27,8 +27,8 @@ from fedbus.statistics.plans.plan_file import (
 from fedbus.statistics.plans.scope import Scope
 from fedbus.statistics.studies.doubts import ColumnDoubt, names_in_words
 from fedbus.statistics.studies.limits import MAX_ANALYSES, MAX_CRITERIA
-from fedbus.statistics.studies.plan import Entry, FlowEntry, PlanVariable, StudyPlan
-from fedbus.statistics.studies.plan_checks import NAME_PART, PlanError, check_entry, check_plan, columns_used
+from fedbus.statistics.studies.plan import Entry, FlowEntry, PlanVariable, StudyPlan, columns_used
+from fedbus.statistics.studies.plan_checks import NAME_PART, PlanError, check_entry, check_plan
 
 MAX_PLAN_BYTES = 256 << 10
 _ANALYSES: dict[str, tuple[type[AnalysisSection], Callable[[EntryReader, Any], Iterator[Entry]]]] = {

@@ -23,8 +23,9 @@ from fedbus.statistics.studies.plan import (
     ModelEntry,
     SiteEffectsEntry,
     ValidationEntry,
+    analysed_in,
+    columns_used,
 )
-from fedbus.statistics.studies.plan_checks import analysed_in, columns_used
 from fedbus.statistics.studies.reasons import SHOWN_SITES, Circumstances, reasons_for
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.statistics.studies.results import AnalysisResult, RefusedResult, StudyResult

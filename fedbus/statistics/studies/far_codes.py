@@ -18,8 +18,7 @@ from fedbus.statistics.studies.expressions import (
     operands_of,
     values_of,
 )
-from fedbus.statistics.studies.plan import Entry, StudyPlan
-from fedbus.statistics.studies.plan_checks import variables_of
+from fedbus.statistics.studies.plan import Entry, StudyPlan, variables_of
 
 
 def takes_for_value(entry: Entry, plan: StudyPlan, column: str, code: float) -> bool:

@@ -6,6 +6,7 @@ its approval from the expressions.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Annotated, Literal
 
@@ -15,7 +16,7 @@ from fedbus.bus.schemas.values import Frozen, optional
 from fedbus.data.tables.marks import YES_CELLS
 from fedbus.data.tables.spellings import word_key
 from fedbus.statistics.studies import limits
-from fedbus.statistics.studies.expressions import Expression
+from fedbus.statistics.studies.expressions import Expression, columns_of
 
 Name = Annotated[str, Field(max_length=limits.MAX_NAME)]
 Text = Annotated[str, Field(max_length=limits.MAX_TEXT)]
@@ -215,3 +216,42 @@ class StudyPlan(Frozen):
         with suppress(KeyError, ValidationError):
             return _NAMES_OF_CODES.validate_json(dict(self.definitions)[column])
         return {}
+
+
+def variables_of(entry: Entry) -> list[PlanVariable]:
+    """Return all variables of an entry, with its own criteria but not the plan's."""
+    variables: list[PlanVariable | None] = [*entry.where]
+    if isinstance(entry, BaselineEntry):
+        variables += [entry.by, *entry.variables]
+    elif isinstance(entry, CurvesEntry):
+        variables += [entry.time, entry.event, entry.by]
+    elif regression := regression_of(entry):
+        inputs = [variable for term in regression.terms for variable in term.variables]
+        variables += [regression.outcome, regression.event, *inputs, regression.offset, *regression.strata]
+    return [variable for variable in variables if variable]
+
+
+def analysed_in(entry: Entry) -> list[PlanVariable]:
+    """Return the variables of an entry without its criteria."""
+    return variables_of(entry)[len(entry.where) :]
+
+
+def columns_analysed(plan: StudyPlan, criteria: Sequence[PlanVariable]) -> list[str]:
+    """Return the columns of some criteria that the plan also analyses."""
+    analysed = columns_of(*(variable.expression for entry in plan.entries for variable in analysed_in(entry)))
+    named = columns_of(*(criterion.expression for criterion in criteria))
+    return [name for name in named if name in analysed]
+
+
+def columns_used(entry: Entry, plan: StudyPlan) -> list[str]:
+    """Return the names of all columns on which an entry depends, each once."""
+    names = columns_of(*(variable.expression for variable in (*plan.where, *variables_of(entry))))
+    regression = regression_of(entry)
+    if regression and regression.cluster is not None and regression.cluster not in names:
+        names.append(regression.cluster)
+    return names
+
+
+def regression_of(entry: Entry) -> Regression | None:
+    """Return an entry's regression, or None if the entry only describes rows."""
+    return None if isinstance(entry, FlowEntry | BaselineEntry | CurvesEntry) else entry.regression

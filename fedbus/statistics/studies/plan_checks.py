@@ -8,7 +8,8 @@ from collections.abc import Iterator, Sequence
 
 from fedbus.bus.errors import FedbusError
 from fedbus.statistics.studies import limits
-from fedbus.statistics.studies.descriptions.sizes import size_problem
+from fedbus.statistics.studies.descriptions.counting import group_names
+from fedbus.statistics.studies.descriptions.grid import step_count
 from fedbus.statistics.studies.expressions import (
     Among,
     Bands,
@@ -26,13 +27,14 @@ from fedbus.statistics.studies.plan import (
     CurvesEntry,
     DeclaredColumn,
     Entry,
-    FlowEntry,
     PlanTerm,
     PlanVariable,
     Regression,
     SiteEffectsEntry,
     StudyPlan,
     ValidationEntry,
+    regression_of,
+    variables_of,
 )
 
 NAME_PART = re.compile(r"\w[\w-]{0,49}")
@@ -63,40 +65,6 @@ def check_entry(entry: Entry) -> None:
         raise PlanError(f"{entry.name} {fault}")
 
 
-def variables_of(entry: Entry) -> list[PlanVariable]:
-    """Return all variables of an entry, with its own criteria but not the plan's."""
-    variables: list[PlanVariable | None] = [*entry.where]
-    if isinstance(entry, BaselineEntry):
-        variables += [entry.by, *entry.variables]
-    elif isinstance(entry, CurvesEntry):
-        variables += [entry.time, entry.event, entry.by]
-    elif regression := _regression_of(entry):
-        inputs = [variable for term in regression.terms for variable in term.variables]
-        variables += [regression.outcome, regression.event, *inputs, regression.offset, *regression.strata]
-    return [variable for variable in variables if variable]
-
-
-def analysed_in(entry: Entry) -> list[PlanVariable]:
-    """Return the variables of an entry without its criteria."""
-    return variables_of(entry)[len(entry.where) :]
-
-
-def columns_analysed(plan: StudyPlan, criteria: Sequence[PlanVariable]) -> list[str]:
-    """Return the columns of some criteria that the plan also analyses."""
-    analysed = columns_of(*(variable.expression for entry in plan.entries for variable in analysed_in(entry)))
-    named = columns_of(*(criterion.expression for criterion in criteria))
-    return [name for name in named if name in analysed]
-
-
-def columns_used(entry: Entry, plan: StudyPlan) -> list[str]:
-    """Return the names of all columns on which an entry depends, each once."""
-    names = columns_of(*(variable.expression for variable in (*plan.where, *variables_of(entry))))
-    regression = _regression_of(entry)
-    if regression and regression.cluster is not None and regression.cluster not in names:
-        names.append(regression.cluster)
-    return names
-
-
 def checked_size(expressions: Sequence[Expression], counted: int = 0) -> int:
     """Add the size of some expressions to ``counted``. Raise PlanError as soon as they prove too large or too deep."""
     waiting = [(expression, 1) for expression in expressions]
@@ -119,10 +87,6 @@ def _listed_values(node: Expression) -> int:
     return len(node.values) if isinstance(node, Among) else 0
 
 
-def _regression_of(entry: Entry) -> Regression | None:
-    return None if isinstance(entry, FlowEntry | BaselineEntry | CurvesEntry) else entry.regression
-
-
 def _repeats(names: Sequence[str]) -> bool:
     return len({*names}) < len(names)
 
@@ -142,7 +106,7 @@ def _plan_faults(plan: StudyPlan, expressions: Sequence[Expression]) -> Iterator
         if not _is_consistent(column):
             yield f"has a contradictory declaration of {column.name!r}"
     read = columns_of(*expressions)
-    clusters = [regression.cluster for regression in map(_regression_of, plan.entries) if regression]
+    clusters = [regression.cluster for regression in map(regression_of, plan.entries) if regression]
     for name in (*read, *clusters):
         if name is not None and name not in types:
             yield f"does not declare the column {name!r}"
@@ -165,7 +129,7 @@ def _entry_faults(entry: Entry) -> Iterator[str]:
         yield "has a factor with two equal levels"
     if isinstance(entry, BaselineEntry | CurvesEntry) and entry.by and not entry.by.levels:
         yield "is divided by a variable without levels"
-    if isinstance(entry, BaselineEntry | CurvesEntry) and (problem := size_problem(entry)):
+    if isinstance(entry, BaselineEntry | CurvesEntry) and (problem := _size_problem(entry)):
         yield f"is too large: {problem}"
     if isinstance(entry, CurvesEntry) and (entry.time.levels or not _may_be_binary(entry.event)):
         yield "needs a number as its time, and an event with two values"
@@ -177,7 +141,7 @@ def _entry_faults(entry: Entry) -> Iterator[str]:
             yield "must have a linear predictor as its only term"
     if isinstance(entry, CalibrationEntry) and entry.regression.family != "binomial":
         yield "needs the family binomial"
-    if regression := _regression_of(entry):
+    if regression := regression_of(entry):
         yield from _family_faults(regression)
         yield from _term_faults(regression.terms)
 
@@ -212,3 +176,23 @@ def _term_faults(terms: Sequence[PlanTerm]) -> Iterator[str]:
             yield "has a factor with only one level"
     if design_width(terms) > limits.MAX_MODEL_COEFFICIENTS:
         yield f"has more than {limits.MAX_MODEL_COEFFICIENTS} coefficients"
+
+
+def _size_problem(entry: BaselineEntry | CurvesEntry) -> str:
+    """Return the limit that an entry exceeds with what to do, or an empty text. It computes nothing of that size."""
+    groups = len(group_names(entry.by))
+    if not 1 <= groups <= limits.MAX_GROUPS:
+        return f"the groups need a factor with at most {limits.MAX_GROUPS} levels; merge categories, or use cut()"
+    if isinstance(entry, CurvesEntry):
+        most = limits.MAX_CURVE_STEPS // groups
+        if step_count(entry) > most:
+            return f"each of these curves can have at most {most:,} steps; raise 'every', or lower 'until'"
+        return ""
+    counts = groups * sum(len(variable.levels) for variable in entry.variables)
+    means = groups * sum(not variable.levels for variable in entry.variables)
+    if counts > limits.MAX_BASELINE_COUNTS or means > limits.MAX_BASELINE_MEANS:
+        return (
+            f"the table can have at most {limits.MAX_BASELINE_COUNTS:,} counts of levels and "
+            f"{limits.MAX_BASELINE_MEANS:,} means; leave out columns, or merge categories"
+        )
+    return ""

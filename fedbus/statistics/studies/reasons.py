@@ -24,7 +24,7 @@ from fedbus.statistics.studies.expressions import Bands, nodes_of
 from fedbus.statistics.studies.layout import BY_RULES, UNABLE
 from fedbus.statistics.studies.limits import MAX_STUDY_ROUNDS
 from fedbus.statistics.studies.model import Cause
-from fedbus.statistics.studies.plan_checks import variables_of
+from fedbus.statistics.studies.plan import variables_of
 from fedbus.statistics.studies.registry import AnyAnalysis
 from fedbus.statistics.studies.singled_out import may_hide_split
 

@@ -42,8 +42,9 @@ from fedbus.statistics.studies.plan import (
     Entry,
     PlanVariable,
     ValidationEntry,
+    analysed_in,
+    columns_analysed,
 )
-from fedbus.statistics.studies.plan_checks import analysed_in, columns_analysed
 from fedbus.statistics.studies.refusals import Refusal
 from fedbus.statistics.studies.standing_out import Apart, differing, standing_out
 

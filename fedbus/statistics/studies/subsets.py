@@ -20,8 +20,7 @@ from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.tables.spellings import folded
 from fedbus.statistics.studies.analysis import Analysis, Part
 from fedbus.statistics.studies.expressions import Frame, Mask, columns_of
-from fedbus.statistics.studies.plan import PlanVariable
-from fedbus.statistics.studies.plan_checks import variables_of
+from fedbus.statistics.studies.plan import PlanVariable, variables_of
 from fedbus.statistics.studies.refusals import Refusal
 from fedbus.statistics.studies.singled_out import Inspection
 

@@ -33,8 +33,7 @@ from fedbus.statistics.studies.descriptions.baseline import with_value_of
 from fedbus.statistics.studies.expressions import ColumnValue, columns_of
 from fedbus.statistics.studies.far_codes import takes_for_value
 from fedbus.statistics.studies.model import StudyModel
-from fedbus.statistics.studies.plan import ModelEntry, PlanVariable, ValidationEntry
-from fedbus.statistics.studies.plan_checks import columns_used, variables_of
+from fedbus.statistics.studies.plan import ModelEntry, PlanVariable, ValidationEntry, columns_used, variables_of
 from fedbus.statistics.studies.refusals import WRONG_NUMBERS, AnalysisRefusedError
 from fedbus.statistics.studies.registry import AnyAnalysis, analysis_of
 from fedbus.statistics.studies.singled_out import (

@@ -11,8 +11,7 @@ from fedbus.data.sites.region_columns import has_region_name
 from fedbus.sites.statistics.fits.outlines import as_codes, outline_of, trends_of
 from fedbus.sites.statistics.studies.admission import StudyAdmission
 from fedbus.statistics.studies.expressions import columns_of
-from fedbus.statistics.studies.plan import DeclaredColumn, ModelEntry
-from fedbus.statistics.studies.plan_checks import analysed_in
+from fedbus.statistics.studies.plan import DeclaredColumn, ModelEntry, analysed_in
 
 
 def outlines_of(admission: StudyAdmission) -> Iterator[ColumnOutline]:

@@ -15,8 +15,7 @@ from fedbus.data.wording import number_of
 from fedbus.statistics.studies.analysis import Analysis, Part, SmallCount, StepGuard, are_selected
 from fedbus.statistics.studies.descriptions.counting import as_counts
 from fedbus.statistics.studies.expressions import Frame, Mask
-from fedbus.statistics.studies.plan import FlowEntry, PlanVariable
-from fedbus.statistics.studies.plan_checks import columns_analysed
+from fedbus.statistics.studies.plan import FlowEntry, PlanVariable, columns_analysed
 from fedbus.statistics.studies.results.descriptions import FlowResult, FlowStep
 
 

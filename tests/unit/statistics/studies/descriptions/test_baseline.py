@@ -14,8 +14,8 @@ from fedbus.statistics.studies.analysis import until_first_selected
 from fedbus.statistics.studies.descriptions.baseline import BaselineAnalysis
 from fedbus.statistics.studies.descriptions.baseline_cells import BaselineCells
 from fedbus.statistics.studies.descriptions.moments import Moments
-from fedbus.statistics.studies.descriptions.sizes import size_problem
 from fedbus.statistics.studies.plan import BaselineEntry, StudyPlan
+from fedbus.statistics.studies.plan_checks import size_problem
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from tests.support.analyses import analysed, frames_of, variable
 

@@ -8,8 +8,8 @@ from statsmodels.duration.survfunc import SurvfuncRight, survdiff
 
 from fedbus.data.person_counts import UNKNOWN, Persons
 from fedbus.statistics.studies.descriptions.curves import CurvesAnalysis, without_tests
-from fedbus.statistics.studies.descriptions.sizes import size_problem
 from fedbus.statistics.studies.plan import CurvesEntry, StudyPlan
+from fedbus.statistics.studies.plan_checks import size_problem
 from fedbus.statistics.studies.refusals import AnalysisRefusedError
 from tests.support.analyses import analysed, frames_of, variable
 
