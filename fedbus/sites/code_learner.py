@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 from fedbus.agents.core.learning.task_type import DecodedDataset
@@ -43,17 +42,9 @@ from fedbus.sites.learner import (
     Vector,
     mapped_vector,
 )
+from fedbus.sites.problems import as_site_problem
 from fedbus.sites.seed_secret import seeds_for
 from fedbus.sites.split_history import read_split
-
-
-@contextlib.contextmanager
-def as_site_problem() -> Iterator[None]:
-    """Turn an error of the code into SiteProblemError. The coordinator learns only its short ``problem`` code."""
-    try:
-        yield
-    except OwnCodeError as error:
-        raise SiteProblemError(error.problem, error.message, hint=error.hint) from None
 
 
 def check_options(setup: SiteSetup, process: CodeProcess) -> None:

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.protection import Statement
 from fedbus.agents.core.schemas.real_users import Waiting
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.values import Ref
-from fedbus.sites.participant import OwnCells
+from fedbus.sites.participant import OwnCells, task_identity
 from fedbus.sites.study_book import ApprovalUse, Request, StudyBook
 from fedbus.sites.task_checks import check_round, check_task, most_models
 
@@ -138,8 +138,3 @@ class Consent:
             self._request = self._book.ask_again(request)
             raise PausedError("the study needs a new approval")
         self._book.save(request.name, use)
-
-
-def task_identity(task: TaskAssigned) -> str:
-    """Return the fields in which two tasks must be equal to count as the same."""
-    return task.model_dump_json(include={"round", "spec", "seed", "state"})

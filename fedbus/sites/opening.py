@@ -22,9 +22,10 @@ from fedbus.data.wording import SHOWN_DIGEST
 from fedbus.own_code.app_check import check_app
 from fedbus.own_code.process import CodeProcess
 from fedbus.own_code.source import Source, read_source
-from fedbus.sites.code_learner import SiteCodeLearner, as_site_problem, check_options
+from fedbus.sites.code_learner import SiteCodeLearner, check_options
 from fedbus.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.sites.participant import OwnCells, Participant
+from fedbus.sites.problems import as_site_problem
 
 
 class _SumsKind(NamedTuple):

@@ -27,9 +27,9 @@ from fedbus.agents.runtime.pooling import score_of_sums
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
 from fedbus.own_code.results import check_update
-from fedbus.sites.code_learner import as_site_problem
 from fedbus.sites.doubts import PersonCounts, Reading, classes_to_report, doubts_of
 from fedbus.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Vector, mapped_vector
+from fedbus.sites.problems import as_site_problem
 from fedbus.sites.round_files import RoundFiles
 
 log = logging.getLogger(__name__)
@@ -304,3 +304,8 @@ class Participant:
 
 def _without_scores(event: UserEvaluated, problem: Problem) -> SiteEvaluation:
     return SiteEvaluation(event=event.model_copy(update={"problem": problem}))
+
+
+def task_identity(task: TaskAssigned) -> str:
+    """Return the fields in which two tasks must be equal to count as the same."""
+    return task.model_dump_json(include={"round", "spec", "seed", "state"})

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.bus.errors import FedbusError
+from fedbus.own_code.source import OwnCodeError
 from fedbus.sites.learner import SiteProblemError
 from fedbus.sites.memory import memory_problem
 
@@ -21,3 +25,12 @@ def as_problem(error: Exception) -> SiteProblemError:
         case FedbusError():
             return SiteProblemError("failed", error.message, hint=error.hint)
     return SiteProblemError("failed", f"{type(error).__name__}: {error}")
+
+
+@contextmanager
+def as_site_problem() -> Iterator[None]:
+    """Turn an error of own code into SiteProblemError. The coordinator learns only its short ``problem`` code."""
+    try:
+        yield
+    except OwnCodeError as error:
+        raise SiteProblemError(error.problem, error.message, hint=error.hint) from None

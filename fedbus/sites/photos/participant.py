@@ -14,9 +14,8 @@ from fedbus.agents.core.schemas.results import blank_metrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
-from fedbus.sites.consent import task_identity
 from fedbus.sites.learner import LocalTask, Trained
-from fedbus.sites.participant import Participant, SiteScores
+from fedbus.sites.participant import Participant, SiteScores, task_identity
 from fedbus.sites.photos.learner import PhotoLearner
 
 _LAST_UPDATE = "last-update.npz"
