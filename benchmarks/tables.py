@@ -31,6 +31,7 @@ from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import suggest_model
+from fedbus.coordinator.common_schema import merged_schema
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import vectors_like
@@ -40,9 +41,8 @@ from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import CategoryColumn
 from fedbus.data.tables.table import Table
-from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteProblemError, SiteSetup
-from fedbus.sites.summaries import summary_of
 from fedbus.statistics.fit_graph import graph_of
 
 LABELS = {

@@ -25,9 +25,9 @@ from benchmarks.common import write
 from benchmarks.fits.studies import sites_in
 from benchmarks.fits.with_statsmodels import largest_difference, pooled_estimates
 from fedbus.bus.errors import FedbusError
-from fedbus.sites.common_schema import merged_schema
+from fedbus.coordinator.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.summaries import summary_of
 
 WAYS: dict[str, dict[str, Any]] = {
     "default": {},

@@ -22,14 +22,14 @@ from benchmarks.common import write
 from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.privacy.masks import RandomBytes
 from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
+from fedbus.coordinator.common_schema import merged_schema
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.single_cells import cells_of, values_of
-from fedbus.sites.budget import RowBudget
-from fedbus.sites.common_schema import merged_schema
 from fedbus.sites.learner import SiteSetup
+from fedbus.sites.records.budget import RowBudget
 from fedbus.sites.statistics.private.summary import pay_for_summary, private_summary
 from fedbus.statistics.fits.formula import Rows, formula_of
 from fedbus.statistics.fits.likelihoods.row_terms import log_probabilities

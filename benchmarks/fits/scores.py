@@ -30,9 +30,9 @@ from fedbus.agents.core.learning.scores import halves_of, scores
 from fedbus.agents.core.schemas.events import ModelEvaluated, UserEvaluated
 from fedbus.agents.core.schemas.real_users import UserSums
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
-from fedbus.sites.common_schema import merged_schema
+from fedbus.coordinator.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteProblemError, SiteSetup
-from fedbus.sites.summaries import summary_of
 
 
 class Scored(NamedTuple):

@@ -13,9 +13,9 @@ from benchmarks.peers.environments import environment, python_of
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.api.simulated_run import Simulation
-from fedbus.sites.common_schema import merged_schema
+from fedbus.coordinator.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.summaries import summary_of
 from fedbus.statistics.fits.model import TableModel, read_model
 
 

@@ -18,9 +18,9 @@ from docs.screenshots.camera import FOLDER, HEIGHT, chromium, keep
 from docs.screenshots.instance import Fedbus, started, stop
 from docs.screenshots.views import go
 from fedbus import simulate
-from fedbus.sites.common_schema import merged_schema
+from fedbus.coordinator.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.summaries import summary_of
 
 STUDY_SIDE_BY_SIDE = """
 main { max-width: none !important }

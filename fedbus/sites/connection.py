@@ -20,7 +20,7 @@ from fedbus.agents.core.schemas.real_users import RoundWish, SiteRuns, SiteStatu
 from fedbus.agents.runtime.gateway_connection import GatewayConnection, RequestRefusedError, patiently
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.disks import lacks_space
-from fedbus.sites.full_disk import DiskFullError
+from fedbus.sites.records.full_disk import DiskFullError
 
 Check = Callable[[], None]
 """Raises PausedError if a message must not leave any more."""

@@ -26,8 +26,8 @@ from fedbus.bus.schemas.values import Ref
 
 if TYPE_CHECKING:
     from fedbus.artifacts.code_manifest import AnyManifest
-    from fedbus.sites.budget import RowBudget
-    from fedbus.sites.file_versions import ParsedTables
+    from fedbus.sites.records.budget import RowBudget
+    from fedbus.sites.records.file_versions import ParsedTables
 
 Vector = NDArray[np.float32]
 """The trainable parameters. The learner of a fit takes JSON as its model instead."""

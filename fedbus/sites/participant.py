@@ -27,10 +27,10 @@ from fedbus.agents.runtime.pooling import score_of_sums
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref
 from fedbus.own_code.results import check_update
-from fedbus.sites.doubts import PersonCounts, Reading, classes_to_report, doubts_of
+from fedbus.sites.examples.doubts import PersonCounts, Reading, classes_to_report, doubts_of
 from fedbus.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Vector, mapped_vector
 from fedbus.sites.problems import as_site_problem
-from fedbus.sites.round_files import RoundFiles
+from fedbus.sites.records.round_files import RoundFiles
 
 log = logging.getLogger(__name__)
 

@@ -9,8 +9,8 @@ from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.bus.errors import FedbusError
 from fedbus.own_code.source import OwnCodeError
+from fedbus.sites.examples.memory import memory_problem
 from fedbus.sites.learner import SiteProblemError
-from fedbus.sites.memory import memory_problem
 
 
 def as_problem(error: Exception) -> SiteProblemError:

@@ -41,12 +41,12 @@ from fedbus.simulation.round_data import RoundEnd, RoundInputs, TrainedUpdate, c
 from fedbus.simulation.run import SimulatedRun
 from fedbus.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.simulation.time_shares import CpuSeconds, TimeShares
-from fedbus.sites.budget import RowBudget
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.sites.opening import open_learner, participant_with
+from fedbus.sites.learners.opening import open_learner, participant_with
 from fedbus.sites.participant import Participant
+from fedbus.sites.records.budget import RowBudget
 from fedbus.sites.statistics.studies.screen import requested_study
-from fedbus.sites.summaries import summary_of
 from fedbus.starting.begin import begin_run
 
 _OF_INVALID_VALUES = ("unfit", "missing_column", "missing_misfits", "may_be_unlisted")

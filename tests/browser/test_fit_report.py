@@ -13,10 +13,10 @@ import pytest
 from playwright.async_api import Browser, Page, expect
 
 import fedbus
+from fedbus.coordinator.common_schema import merged_schema
 from fedbus.reports.write import render_html
-from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.summaries import summary_of
 from tests.browser.test_dashboard import AXE, problems_of
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")

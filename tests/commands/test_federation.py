@@ -34,8 +34,8 @@ from fedbus.agents.core.schemas.events import (
     UserJoined,
 )
 from fedbus.agents.core.schemas.protocol_version import PROTOCOL_VERSION
-from fedbus.sites.budget import Ledger
-from fedbus.sites.protections import Protections
+from fedbus.sites.records.budget import Ledger
+from fedbus.sites.records.protections import Protections
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only, patients
 from tests.conftest import wait_for

@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateRejected, UserJoined
-from fedbus.sites.audit_text import audit_lines
+from fedbus.sites.approvals.audit_text import audit_lines
 from tests.commands.conftest import Shell, wait_for
 from tests.commands.federation import Federation, only, patients
 

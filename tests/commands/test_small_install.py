@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 from fedbus.agents.gateway.site_wheel import pack_site_wheel
-from fedbus.sites.released_data import RELEASED
+from fedbus.sites.examples.released_data import RELEASED
 from tests.commands.conftest import Running, Shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce

@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, Us
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.data.dataset import load_dataset
-from fedbus.sites.seed_secret import SECRET_FILE
+from fedbus.sites.learners.seed_secret import SECRET_FILE
 from tests.commands.federation import Federation, only
 
 GUIDE = Path(__file__).parents[2] / "docs/use/own_code.md"

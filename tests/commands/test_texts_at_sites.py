@@ -19,9 +19,9 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, Up
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.sites.common_schema import merged_schema
+from fedbus.coordinator.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.summaries import summary_of
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only
 from tests.commands.test_withdrawal import on_disk

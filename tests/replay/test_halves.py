@@ -17,15 +17,15 @@ from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.runtime import pooling
 from fedbus.bus.process.blocking import run_to_end
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
+from fedbus.coordinator.common_schema import merged_schema
 from fedbus.experiments.measures import BEST, RunMeasure
 from fedbus.experiments.scores import read_scores
 from fedbus.replays.replay import replay_run
 from fedbus.replays.scoring import recorded_held_out
 from fedbus.runs.views.run import RunView
 from fedbus.simulation.simulate import SimulationOptions, simulate
-from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.summaries import summary_of
 from tests.support.resolving import resolve_settings
 from tests.support.small_data import sources
 from tests.support.text_sites import CLASSES, built_encoder, write_messages

@@ -26,23 +26,23 @@ from fedbus.bus.process.folder_format import NUMBER_FILE
 from fedbus.bus.process.systems import locked_file
 from fedbus.cli.main import app
 from fedbus.data.sites.reading import open_source
-from fedbus.sites.audit import entries_in
-from fedbus.sites.budget import other_rows_mark
-from fedbus.sites.context import SiteContext
-from fedbus.sites.folder import locked
+from fedbus.sites.approvals.study_request import run_request
+from fedbus.sites.examples.site_data import read_site_examples
+from fedbus.sites.examples.split_history import choose_split, scored_models
+from fedbus.sites.following.context import SiteContext
 from fedbus.sites.learner import SiteRun
-from fedbus.sites.released_subsets import AskedRows, EarlierSet, ReleasedSubsets
-from fedbus.sites.site_data import read_site_examples
-from fedbus.sites.split_history import choose_split, scored_models
+from fedbus.sites.process.folder import locked
+from fedbus.sites.records.audit import entries_in
+from fedbus.sites.records.budget import other_rows_mark
+from fedbus.sites.records.study_book import Request, StudyBook
 from fedbus.sites.statistics.private.reading import read_divided
 from fedbus.sites.statistics.private.releases import Releases
-from fedbus.sites.study_book import Request, StudyBook
-from fedbus.sites.study_request import run_request
+from fedbus.sites.statistics.released_subsets import AskedRows, EarlierSet, ReleasedSubsets
 from fedbus.statistics.fits.formula import formula_of
 from tests.stored.unpacking import contents, unpack_sample
-from tests.unit.sites.test_protections import Site
-from tests.unit.sites.test_protections import site as site
-from tests.unit.sites.test_site_data import code_run
+from tests.unit.sites.examples.test_site_data import code_run
+from tests.unit.sites.records.test_protections import Site
+from tests.unit.sites.records.test_protections import site as site
 
 COMMITS = ("09d6d0dc", "9026a199", "c3590a83f", "b24d00ce7")
 WITH_STUDIES = COMMITS[1:]

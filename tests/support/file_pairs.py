@@ -11,9 +11,9 @@ from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
 from fedbus.data.tables.single_cells import cells_of, read_column, words_of
 from fedbus.data.tables.table import Table
-from fedbus.sites.budget import Account, RowBudget
-from fedbus.sites.data_files import opened_data
+from fedbus.sites.examples.data_files import opened_data
 from fedbus.sites.learner import SiteSetup
+from fedbus.sites.records.budget import Account, RowBudget
 from tests.support.table_files import WRITERS, Rows
 
 ROWS = 40

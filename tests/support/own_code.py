@@ -13,7 +13,7 @@ from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.own_code.model import write_initial
 from fedbus.own_code.source import code_digest
 from fedbus.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Vector
-from fedbus.sites.opening import open_learner
+from fedbus.sites.learners.opening import open_learner
 from tests.support.builders import BASE_REF, config, run_started
 from tests.support.pypi import install_from_pypi
 

@@ -15,9 +15,9 @@ from fedbus.artifacts.fit_manifest import StudyManifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.data.sites.summary import Summary
 from fedbus.preparing.statistics.fit_start import model_file
+from fedbus.sites.approvals.study_request import SiteTerms, run_request
 from fedbus.sites.learner import LocalTask, SiteRun, SiteSetup
-from fedbus.sites.opening import first_summary, open_learner, participant_with
-from fedbus.sites.study_request import SiteTerms, run_request
+from fedbus.sites.learners.opening import first_summary, open_learner, participant_with
 from fedbus.statistics.plans.reading import checked_plan
 from fedbus.statistics.studies.fit import StudyFit
 from fedbus.statistics.studies.model import first_model

@@ -19,9 +19,9 @@ from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.tables.schema import ClassLabel, NumberColumn, SchemaFile
 from fedbus.preparing.sites.site_model import dataset_fields
 from fedbus.preparing.statistics.fit_start import write_fit
-from fedbus.sites.budget import RowBudget
 from fedbus.sites.learner import SiteRun, SiteSetup
-from fedbus.sites.opening import open_learner, participant_with
+from fedbus.sites.learners.opening import open_learner, participant_with
+from fedbus.sites.records.budget import RowBudget
 from fedbus.statistics.fits.formula import formula_of
 from fedbus.statistics.fits.model import TableModel
 from fedbus.statistics.fits.noisy.fit import state_of

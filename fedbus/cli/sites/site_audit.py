@@ -12,9 +12,9 @@ import typer
 
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.server_features import has_server_features, require_server_features
-from fedbus.sites.audit import SENT_LOG
-from fedbus.sites.audit_text import audit_lines
-from fedbus.sites.folder import open_for_operator
+from fedbus.sites.approvals.audit_text import audit_lines
+from fedbus.sites.process.folder import open_for_operator
+from fedbus.sites.records.audit import SENT_LOG
 
 
 def audit(

@@ -110,9 +110,9 @@ def join(
     from fedbus.bus.schemas.subjects import valid_token
     from fedbus.cli.sites import site_start
     from fedbus.own_code.source import FLOWER
-    from fedbus.sites.folder import open_to_join
     from fedbus.sites.learner import SiteSetup
-    from fedbus.sites.protections import Protections
+    from fedbus.sites.process.folder import open_to_join
+    from fedbus.sites.records.protections import Protections
 
     if python and not code:
         raise typer.BadParameter("--python is the interpreter of --code")

@@ -98,9 +98,9 @@ async def schema(
     Unlabelled photos need no schema. Name their classes in fedbus run start --sites all --classes.
     """
     # Imported here, because ``--help`` needs no reader of files.
+    from fedbus.coordinator.common_schema import merged_schema
     from fedbus.data.sites.merged_label import REPAIR
     from fedbus.data.sites.schema_files import read_schema
-    from fedbus.sites.common_schema import merged_schema
 
     if event and (classes or predict == "classes"):
         raise typer.BadParameter("with --event, the label is a time and has no --classes")
@@ -183,8 +183,8 @@ async def _offers_of_sites(sites: list[str] | None) -> _Offers:
 
 def _offers_in(files: Sequence[Path]) -> _Offers:
     """Summarise each file as a site with the default options would. The site gets the file's name."""
+    from fedbus.sites.examples.summaries import summary_of
     from fedbus.sites.learner import SiteSetup
-    from fedbus.sites.summaries import summary_of
 
     are_distinct = len({file.stem for file in files}) == len(files)
     summaries = {}

@@ -27,16 +27,16 @@ from fedbus.bus.process.logs import escaped, escaped_json
 from fedbus.bus.process.tasks import until_signal
 from fedbus.bus.schemas.tokens import id_of
 from fedbus.cli.shared.console import errors
-from fedbus.sites.budget import Ledger, RowBudget
-from fedbus.sites.data_watch import DataWatch
-from fedbus.sites.file_versions import ParsedTables
-from fedbus.sites.full_disk import DiskFullError, wait_for_space
+from fedbus.sites.approvals.study_request import reading_lines
+from fedbus.sites.examples.data_watch import DataWatch
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.migration import complete_formats, complete_protections
-from fedbus.sites.opening import first_summary, open_learner
-from fedbus.sites.protections import Protections
-from fedbus.sites.service import serve_site
-from fedbus.sites.study_request import reading_lines
+from fedbus.sites.learners.opening import first_summary, open_learner
+from fedbus.sites.process.migration import complete_formats, complete_protections
+from fedbus.sites.process.service import serve_site
+from fedbus.sites.records.budget import Ledger, RowBudget
+from fedbus.sites.records.file_versions import ParsedTables
+from fedbus.sites.records.full_disk import DiskFullError, wait_for_space
+from fedbus.sites.records.protections import Protections
 
 
 def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: Protections, ask: bool) -> None:
@@ -131,7 +131,7 @@ def budget_of(folder: Path, epsilon: float | None, share_noise: int) -> RowBudge
 def _with_mapping(setup: SiteSetup, rules: tuple[str, ...]) -> SiteSetup:
     """Return the setup with the rules of ``--map``, which must fit the data."""
     from fedbus.data.sites.mapping import new_names
-    from fedbus.sites.data_files import check_mapping
+    from fedbus.sites.examples.data_files import check_mapping
 
     setup = replace(setup, mapping=rules, allowed=new_names(setup.allowed, rules))
     check_mapping(setup)

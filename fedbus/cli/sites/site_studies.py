@@ -18,9 +18,9 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.cli.shared.console import console
 from fedbus.data.wording import SHOWN_DIGEST, one_line
 from fedbus.result_tables.terminal import plain_table
-from fedbus.sites.budget import Ledger
-from fedbus.sites.folder import open_for_operator
-from fedbus.sites.study_book import INEXACT, SUMMARY, Decision, Request, StudyBook
+from fedbus.sites.process.folder import open_for_operator
+from fedbus.sites.records.budget import Ledger
+from fedbus.sites.records.study_book import INEXACT, SUMMARY, Decision, Request, StudyBook
 
 Folder = Annotated[Path, typer.Option("--out", "-o", file_okay=False, help="The site's folder, as in site join.")]
 StudyName = Annotated[

@@ -18,8 +18,7 @@ from fedbus.data.sites.persons import find_persons, table_of_users
 from fedbus.data.sites.photo_files import PhotoFiles, PhotoListing, with_reasons
 from fedbus.data.sites.photo_paths import PhotoFile
 from fedbus.data.wording import number_of
-from fedbus.sites.data_files import data_errors_as_problems
-from fedbus.sites.file_versions import stamp_of
+from fedbus.sites.examples.data_files import data_errors_as_problems
 from fedbus.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.sites.photos.deleted import COLLECTED, COLLECTING, Collected
 from fedbus.sites.photos.kept_groups import GROUPS_FILE, read_groups
@@ -29,6 +28,7 @@ from fedbus.sites.photos.run_encoder import RunEncoder, teacher_of
 from fedbus.sites.photos.sided_photos import BothSides, Photos, by_side, distinct_photos, sides_of
 from fedbus.sites.photos.sides import Side
 from fedbus.sites.photos.turns import in_turn
+from fedbus.sites.records.file_versions import stamp_of
 
 log = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import number_of
-from fedbus.sites.data_files import data_errors_as_problems
+from fedbus.sites.examples.data_files import data_errors_as_problems
 from fedbus.sites.learner import SiteSetup
 from fedbus.sites.photos.record import RECORD, Record, opened_record
 from fedbus.sites.photos.review_page import list_file

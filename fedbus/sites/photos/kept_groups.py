@@ -21,12 +21,12 @@ from fedbus.bus.process.systems import sync_folder
 from fedbus.class_sums.groups import Group
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.wording import number_of
-from fedbus.sites.audit import last_note, write_note
 from fedbus.sites.learner import SiteProblemError, SiteRun
 from fedbus.sites.photos.group_record import DAMAGED, encoder_name, load_groups, save_groups
 from fedbus.sites.photos.grouping import Grouping, KeptGroup, PresentPhotos, grouping_of
 from fedbus.sites.photos.sketches import SKETCH_SIDE, Sketches
 from fedbus.sites.photos.turns import in_turn
+from fedbus.sites.records.audit import last_note, write_note
 
 GROUPS_FILE = "groups.npz"
 _LOST_HINT = (

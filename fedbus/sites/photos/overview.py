@@ -10,7 +10,7 @@ from fedbus.data.errors import ImageFileError
 from fedbus.data.images.decoding import read_shape
 from fedbus.data.sites.photo_files import PhotoListing, with_reasons
 from fedbus.data.wording import number_of, some_of
-from fedbus.sites.data_files import data_errors_as_problems
+from fedbus.sites.examples.data_files import data_errors_as_problems
 from fedbus.sites.learner import SiteSetup
 
 _SHOWN_NAMES = 20

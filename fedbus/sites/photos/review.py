@@ -19,7 +19,7 @@ from fedbus.labels.store import Store
 from fedbus.sites.photos.collection import Collection
 from fedbus.sites.photos.own_labels import OwnLabels, entries_of
 from fedbus.sites.photos.review_page import list_file
-from fedbus.sites.study_book import Request, StudyBook
+from fedbus.sites.records.study_book import Request, StudyBook
 
 _BATCH = 200
 """Thumbnails that are in memory at once."""

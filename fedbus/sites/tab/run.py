@@ -23,11 +23,11 @@ from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.class_sums.linear_head import MAX_FEATURES, linear_head_of
 from fedbus.class_sums.taught import TaughtSums
 from fedbus.data.wording import one_line
-from fedbus.sites import request_lines
+from fedbus.sites.approvals import request_lines
+from fedbus.sites.approvals.task_checks import check_task, most_models
 from fedbus.sites.learner import SiteProblemError, SiteSetup, parsing
 from fedbus.sites.photos import screen
 from fedbus.sites.tab.messages import AskedTask, Opening, Study
-from fedbus.sites.task_checks import check_task, most_models
 
 CHOICES = SiteSetup(data=Path())
 """A tab has no options, so it has the defaults of a site. Its photos are in no folder."""

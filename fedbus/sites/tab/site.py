@@ -16,6 +16,7 @@ from fedbus.class_sums.taught import TaughtSums
 from fedbus.labels.advice import Adviser
 from fedbus.labels.listing import Correction, ListedRun, Listing, MatchedLabels, digest_of
 from fedbus.labels.messages import Advice, Review
+from fedbus.sites.approvals.task_checks import check_round
 from fedbus.sites.learner import SiteProblemError
 from fedbus.sites.photos.group_record import DAMAGED, encoder_name, load_groups, save_groups
 from fedbus.sites.photos.grouping import Grouping, KeptGroup, PresentPhotos, grouping_of
@@ -26,7 +27,6 @@ from fedbus.sites.tab.messages import AskedScores, Labels, Outlook, OwnLabel, Sc
 from fedbus.sites.tab.photos import TabPhotos
 from fedbus.sites.tab.run import CHOICES, TabRun
 from fedbus.sites.tab.wording import outlook_of, score_lines
-from fedbus.sites.task_checks import check_round
 
 _GROUPS = "the record of your groups in this browser"
 

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 import fedbus
+from fedbus.coordinator.common_schema import merged_schema
 from fedbus.replays.dry_run import DryRun
-from fedbus.sites.common_schema import merged_schema
 from fedbus.sites.rehearsal import summaries_of
 from fedbus.statistics.paper.document import Paper
 from fedbus.statistics.studies.results import StudyResult

@@ -14,8 +14,8 @@ import statsmodels.formula.api as smf
 import fedbus
 from fedbus.bus.errors import FedbusError
 from fedbus.cli.main import _print_error
-from tests.unit.sites.test_exact_fits import agreed, edit, fit, refusal, sites
-from tests.unit.sites.test_fits import own_folder as own_folder
+from tests.unit.sites.statistics.fits.test_exact_fits import agreed, edit, fit, refusal, sites
+from tests.unit.sites.statistics.fits.test_fits import own_folder as own_folder
 
 MODEL = '[models.main]\nformula = "ill ~ pressure"\nfamily = "binomial"\n'
 PLAN_LINE = re.compile(r"pressure = \{.*? \}")

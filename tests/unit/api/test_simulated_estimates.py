@@ -9,7 +9,7 @@ import statsmodels.formula.api as smf
 
 import fedbus
 from fedbus.data.dataset import load_dataset
-from tests.unit.sites.test_right_estimates import confounded, estimates, pooled, title_of, visits
+from tests.unit.sites.statistics.fits.test_right_estimates import confounded, estimates, pooled, title_of, visits
 
 
 @pytest.fixture

@@ -13,10 +13,10 @@ import fedbus
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH, lines_of
 from fedbus.bus.errors import FedbusError
 from fedbus.cli.main import app
+from fedbus.coordinator.common_schema import merged_schema
 from fedbus.data.checks.codes import codes_among
 from fedbus.data.findings import MAX_FINDINGS
 from fedbus.preparing.statistics.start_warnings import as_findings
-from fedbus.sites.common_schema import merged_schema
 from fedbus.sites.learner import SiteSetup
 from fedbus.sites.rehearsal import summaries_of
 from fedbus.statistics.studies.doubts import ColumnDoubt

@@ -15,14 +15,14 @@ from fedbus.agents.core.schemas.events import RunFinished, UserJoined
 from fedbus.api.run_failure import RunFailedError
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.session import ExportedSession
+from fedbus.coordinator.common_schema import merged_schema
 from fedbus.models.export import write_model
 from fedbus.models.file_score import with_all_classes
 from fedbus.models.run_model import fetched_model
 from fedbus.simulation.copied_sources import copy_sources
 from fedbus.simulation.simulate import SimulationOptions, simulate
-from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.summaries import summary_of
 from fedbus.starting.from_run import successor_of
 from tests.support.text_sites import CLASSES, built_encoder, write_messages
 

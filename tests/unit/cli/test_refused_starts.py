@@ -17,7 +17,7 @@ from fedbus.bus.process.folder_locks import FolderBusyError, claimed
 from fedbus.bus.process.systems import locked_file
 from fedbus.cli.main import app
 from fedbus.preparing.server_run import RunOnServer
-from fedbus.sites.audit import SENT_LOG
+from fedbus.sites.records.audit import SENT_LOG
 from tests.support.folders import content_of
 from tests.unit.cli.demo.test_demo_folder import interrupt
 from tests.unit.data.pictures import picture, save

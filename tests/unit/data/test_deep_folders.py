@@ -17,7 +17,7 @@ from fedbus.cli.main import app
 from fedbus.data.errors import ArchiveError, PreparationError
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.archives import unpack
-from fedbus.sites.file_versions import stamp_of
+from fedbus.sites.records.file_versions import stamp_of
 from tests.unit.data.pictures import picture, save
 
 

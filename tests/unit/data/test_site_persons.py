@@ -15,8 +15,8 @@ from fedbus.data.sites.persons import find_persons, table_of_users
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.summary import ColumnSummary, summarise
 from fedbus.data.sites.withheld import withheld_columns
+from fedbus.sites.examples.table_fit import check_allowed
 from fedbus.sites.learner import SiteProblemError, SiteSetup
-from fedbus.sites.table_fit import check_allowed
 
 ROW = np.arange(200)
 PATIENT = ROW // 25

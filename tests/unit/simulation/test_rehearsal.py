@@ -10,9 +10,9 @@ import pytest
 import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated
 from fedbus.bus.errors import FedbusError
-from fedbus.sites.common_schema import merged_schema
+from fedbus.coordinator.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteProblemError, SiteSetup
-from fedbus.sites.summaries import summary_of
 from tests.commands.federation import STUDY, only, patients
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")

@@ -12,9 +12,9 @@ from fedbus.agents.core.client_protocol.messages import WholeUpdate
 from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.runtime.gateway_connection import RequestRefusedError
+from fedbus.sites.approvals.consent import PausedError
 from fedbus.sites.connection import SiteGateway, SiteSocket
-from fedbus.sites.consent import PausedError
-from fedbus.sites.full_disk import DiskFullError
+from fedbus.sites.records.full_disk import DiskFullError
 from tests.support.builders import assigned
 
 JOINED = UserJoined(run="heart", user="bern", examples=80)

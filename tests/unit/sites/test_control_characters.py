@@ -13,9 +13,9 @@ import pytest
 
 import fedbus
 from fedbus.cli.sites.site_start import _Lines
-from fedbus.sites.audit import append_entry, entries_in
+from fedbus.sites.records.audit import append_entry, entries_in
 from tests.support.fits import cohort
-from tests.unit.sites.test_fits import SITES, agreed, command, exported, fit, own_folder, predicted
+from tests.unit.sites.statistics.fits.test_fits import SITES, agreed, command, exported, fit, own_folder, predicted
 
 __all__ = ["own_folder"]
 CONTROLS = re.compile("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]")

@@ -15,14 +15,14 @@ from fedbus.data.dataset import ExampleEntry
 from fedbus.data.examples import Examples
 from fedbus.data.person_counts import EACH_ROW, Persons
 from fedbus.data.sites.reading import open_source
+from fedbus.sites.examples.min_count import guarded
 from fedbus.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.sites.min_count import guarded
-from fedbus.sites.released_subsets import AskedNumber, AskedRows, EarlierSet, ReleasedSubsets
 from fedbus.sites.statistics.fits.guards import StepRecord, check_total, step_objection
 from fedbus.sites.statistics.fits.outliers import capped, outlier_cells, with_usual_label
 from fedbus.sites.statistics.fits.rare import merge_rare_values, with_grouped_numbers
 from fedbus.sites.statistics.fits.reading import ReadRows
 from fedbus.sites.statistics.fits.small_cells import small_cells
+from fedbus.sites.statistics.released_subsets import AskedNumber, AskedRows, EarlierSet, ReleasedSubsets
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.likelihoods.row_support import Support
 from tests.support.builders import config, run_started

@@ -14,12 +14,12 @@ import fedbus
 from fedbus.agents.core.rounds.task_specs import round_spec
 from fedbus.agents.core.schemas.events import ModelEvaluated, TaskAssigned, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.sites.examples.split_history import choose_split
 from fedbus.sites.learner import SiteProblemError, SiteSetup
-from fedbus.sites.migration import migrate
-from fedbus.sites.opening import open_learner
+from fedbus.sites.learners.opening import open_learner
+from fedbus.sites.learners.seed_secret import SECRET_FILE, with_secret
 from fedbus.sites.participant import Participant
-from fedbus.sites.seed_secret import SECRET_FILE, with_secret
-from fedbus.sites.split_history import choose_split
+from fedbus.sites.process.migration import migrate
 from tests.commands.federation import only
 from tests.support.builders import BASE_REF
 from tests.support.own_code import opened, run_of, task

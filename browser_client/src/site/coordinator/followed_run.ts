@@ -1,5 +1,5 @@
 /**
- * Takes a site through one run, as `fedbus/sites/photo_follower.py` does.
+ * Takes a site through one run, as `fedbus/sites/following/photo_follower.py` does.
  *
  * Each duty looks at the present situation, and does what is due. So a reload, an outage and a restored coordinator
  * need no special steps.

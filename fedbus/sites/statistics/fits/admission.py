@@ -18,15 +18,15 @@ from fedbus.data.findings import CODES, REPEATED_PERSONS, Finding
 from fedbus.data.tables.questions import Ids
 from fedbus.data.tables.schema import CategoryColumn, ContinuousLabel, NumberColumn, TableSchema, names_of
 from fedbus.data.wording import listed, quoted
-from fedbus.sites.coded_labels import fitting_a_join
+from fedbus.sites.examples.table_fit import CLASS_HINT, invalid_values_in_words
 from fedbus.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.sites.statistics.coded_labels import fitting_a_join
 from fedbus.sites.statistics.fits.codes import named_codes
 from fedbus.sites.statistics.fits.outliers import capped, outlier_cells, with_usual_label
 from fedbus.sites.statistics.fits.outlines import outlines_of_fit
 from fedbus.sites.statistics.fits.reading import ReadRows
 from fedbus.sites.statistics.fits.rows import SiteRows, are_offered, exact_rows, guarded_rows
 from fedbus.sites.statistics.fits.small_cells import small_cells
-from fedbus.sites.table_fit import CLASS_HINT, invalid_values_in_words
 from fedbus.statistics.fits.clusters import clusters_of
 from fedbus.statistics.fits.description import LONGEST_NAME
 from fedbus.statistics.fits.formula import LABEL, Formula

@@ -17,14 +17,14 @@ from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import listed
-from fedbus.sites.doubts import PersonCounts
+from fedbus.sites.examples.doubts import PersonCounts
 from fedbus.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Trained, parsing
 from fedbus.sites.participant import OwnCells, Participant, SiteScores
-from fedbus.sites.released_subsets import AskedRows, ReleasedSubsets
 from fedbus.sites.statistics.fits.admission import admission_of
 from fedbus.sites.statistics.fits.contributor import GuardedContributor
 from fedbus.sites.statistics.fits.guards import check_total
 from fedbus.sites.statistics.fits.reading import read_rows
+from fedbus.sites.statistics.released_subsets import AskedRows, ReleasedSubsets
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, Rows, formula_of
 from fedbus.statistics.fits.interface import FitFailedError, SumsTooLargeError, as_integers

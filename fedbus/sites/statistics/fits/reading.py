@@ -28,15 +28,15 @@ from fedbus.data.tables.single_cells import ReadColumn, class_key, own_word_key
 from fedbus.data.tables.spellings import word_key
 from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.wording import Note
-from fedbus.sites.coded_labels import coded_labels
-from fedbus.sites.data_files import opened_data
-from fedbus.sites.encoder import Encoder
+from fedbus.sites.examples.data_files import opened_data
+from fedbus.sites.examples.encoder import Encoder
+from fedbus.sites.examples.memory import check_memory
+from fedbus.sites.examples.own_schema import write_own_schema
+from fedbus.sites.examples.read_table import Indices, ReadTable, read_table
+from fedbus.sites.examples.site_data import checked_findings, keep_findings
+from fedbus.sites.examples.split_history import keep_split, read_split
 from fedbus.sites.learner import SiteRun, SiteSetup
-from fedbus.sites.memory import check_memory
-from fedbus.sites.own_schema import write_own_schema
-from fedbus.sites.read_table import Indices, ReadTable, read_table
-from fedbus.sites.site_data import checked_findings, keep_findings
-from fedbus.sites.split_history import keep_split, read_split
+from fedbus.sites.statistics.coded_labels import coded_labels
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows, Variable
 from fedbus.statistics.prepared_rows import PreparedRows

@@ -22,9 +22,9 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.tables.questions import WORDINGS
-from fedbus.sites.budget import RowBudget
 from fedbus.sites.learner import LocalTask, SiteLearner, SiteProblemError, SiteRun, SiteSetup, Trained
 from fedbus.sites.participant import Participant, SiteScores
+from fedbus.sites.records.budget import RowBudget
 from fedbus.sites.statistics.fits.learner import checked_model
 from fedbus.sites.statistics.fits.rare import with_grouped_numbers
 from fedbus.sites.statistics.fits.reading import read_rows

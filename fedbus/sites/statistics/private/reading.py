@@ -27,14 +27,14 @@ from fedbus.data.tables.single_cells import Declared, ReadColumn, read_column
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import number_of, quoted
-from fedbus.sites.budget import other_rows_mark
-from fedbus.sites.data_files import opened_data
+from fedbus.sites.examples.data_files import opened_data
+from fedbus.sites.examples.own_schema import write_own_schema
+from fedbus.sites.examples.table_fit import check_width, with_columns
 from fedbus.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.sites.own_schema import write_own_schema
+from fedbus.sites.records.budget import other_rows_mark
 from fedbus.sites.statistics.private.releases import Releases
 from fedbus.sites.statistics.private.sides import are_held_out, drawn_alone, ids_of
 from fedbus.sites.statistics.private.withheld import withheld_under_budget
-from fedbus.sites.table_fit import check_width, with_columns
 from fedbus.statistics.fits.formula import Formula, Rows
 
 

@@ -21,8 +21,8 @@ import numpy as np
 from fedbus.agents.core.learning.integer_sums import Floats, Integers
 from fedbus.agents.core.privacy.row_budget import cost_of, epsilon_affordable, with_noise
 from fedbus.bus.process.files import write_atomically
-from fedbus.sites.budget import ROUNDING, Account, RowBudget
 from fedbus.sites.learner import SiteProblemError, SiteRun
+from fedbus.sites.records.budget import ROUNDING, Account, RowBudget
 
 _SEED_BYTES = 16
 

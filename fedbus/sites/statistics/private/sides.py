@@ -19,7 +19,7 @@ from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.marks import NONE
 from fedbus.data.wording import number_of
-from fedbus.sites.data_files import opened_data
+from fedbus.sites.examples.data_files import opened_data
 from fedbus.sites.learner import SiteProblemError, SiteSetup
 from fedbus.sites.statistics.private.withheld import recorded_ids
 from fedbus.statistics.fits.formula import Formula, Rows, Variable

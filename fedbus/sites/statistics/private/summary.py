@@ -22,13 +22,13 @@ from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
 from fedbus.data.sites.summary import Summary
 from fedbus.data.sites.withheld import withheld_in_words
-from fedbus.sites.budget import BUDGET, Account, RowBudget
-from fedbus.sites.data_files import opened_data
+from fedbus.sites.examples.data_files import opened_data
+from fedbus.sites.examples.summaries import summary_json
 from fedbus.sites.learner import SiteSetup
+from fedbus.sites.records.budget import BUDGET, Account, RowBudget
+from fedbus.sites.records.study_book import SUMMARY
 from fedbus.sites.statistics.private.reading import tables_of
 from fedbus.sites.statistics.private.withheld import withheld_under_budget
-from fedbus.sites.study_book import SUMMARY
-from fedbus.sites.summaries import summary_json
 
 
 class _Draft(BaseModel):

@@ -20,8 +20,8 @@ from fedbus.data.sites.personal.columns import kind_of_content
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.useless_columns import ID
-from fedbus.sites.budget import BUDGET
 from fedbus.sites.learner import SiteSetup
+from fedbus.sites.records.budget import BUDGET
 
 _FILE = "personal.json"
 _KINDS = TypeAdapter(dict[str, str])

@@ -20,9 +20,9 @@ from fedbus.data.tables.questions import Question
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import short
 from fedbus.sites.learner import SiteRun, SiteSetup
-from fedbus.sites.released_subsets import AskedNumber, AskedRows, ReleasedSubsets
 from fedbus.sites.statistics.fits.codes import named_codes
 from fedbus.sites.statistics.fits.guards import step_objection
+from fedbus.sites.statistics.released_subsets import AskedNumber, AskedRows, ReleasedSubsets
 from fedbus.sites.statistics.studies.numbering import numbered
 from fedbus.sites.statistics.studies.plain_words import PlainWords, name_in_words
 from fedbus.sites.statistics.studies.reading import ReadFrame

@@ -25,11 +25,11 @@ from fedbus.data.tables.single_cells import ReadColumn, are_among, cells_of, rea
 from fedbus.data.tables.spellings import word_key
 from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import listed, number_of, quoted
-from fedbus.sites import table_fit
-from fedbus.sites.coded_labels import coded_labels
-from fedbus.sites.data_files import opened_data
+from fedbus.sites.examples import table_fit
+from fedbus.sites.examples.data_files import opened_data
+from fedbus.sites.examples.memory import check_memory
 from fedbus.sites.learner import SiteProblemError, SiteRun, SiteSetup
-from fedbus.sites.memory import check_memory
+from fedbus.sites.statistics.coded_labels import coded_labels
 from fedbus.sites.statistics.fits.small_cells import have_rare_word
 from fedbus.sites.statistics.studies.declarations import answers_in_plan, as_in_schema, questions_in_plan
 from fedbus.statistics.studies.expressions import UNFIT, Frame, Mask

@@ -17,8 +17,8 @@ from fedbus.agents.core.schemas.fits import (
     Remark,
 )
 from fedbus.data.wording import quoted, short
-from fedbus.sites.coded_labels import fitting_a_join
 from fedbus.sites.participant import OwnCells
+from fedbus.sites.statistics.coded_labels import fitting_a_join
 from fedbus.sites.statistics.studies.admission import StudyAdmission
 from fedbus.sites.statistics.studies.numbering import numbered
 from fedbus.sites.statistics.studies.outlines import outlines_of, trends_in_plan

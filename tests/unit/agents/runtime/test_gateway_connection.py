@@ -23,7 +23,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import new_event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.sites.connection import SiteGateway
-from fedbus.sites.run_feed import RunFeed, RunRewoundError
+from fedbus.sites.following.run_feed import RunFeed, RunRewoundError
 
 PAGE = b"<html><body>Your token has expired [token]</body></html>"
 JOINED = UserJoined(run="heart", user="bern")

@@ -16,6 +16,7 @@ from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import MANY_NUMBERS, suggest_model
 from fedbus.artifacts.sources.table_network import TableFeatures
+from fedbus.coordinator.common_schema import merged_schema
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.tables.schema import (
     CategoryColumn,
@@ -30,9 +31,8 @@ from fedbus.data.tables.schema import (
 from fedbus.models.export import write_model
 from fedbus.models.run_model import ExportFormat, fetched_model
 from fedbus.preparing.sites.site_run import with_criterion
-from fedbus.sites.common_schema import merged_schema
+from fedbus.sites.examples.summaries import summary_of
 from fedbus.sites.learner import SiteSetup
-from fedbus.sites.summaries import summary_of
 
 LABEL = ClassLabel(name="ill", classes=("no", "yes"))
 YEAR = 2011.37

@@ -84,13 +84,13 @@ def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
 @pytest.mark.parametrize(
     ("modules", "extra"),
     [
-        ([*COMMANDS, "fedbus.sites.released_data"], None),
+        ([*COMMANDS, "fedbus.sites.examples.released_data"], None),
         (
             [
                 PREDICT,
                 *(
                     f"fedbus.sites.{name}"
-                    for name in ("head_learner", "statistics.private.learner", "statistics.private.summary")
+                    for name in ("learners.head_learner", "statistics.private.learner", "statistics.private.summary")
                 ),
             ],
             "tables",

@@ -9,14 +9,14 @@ import pytest
 from typer.testing import CliRunner
 
 from fedbus.cli.main import app
-from fedbus.sites.data_files import check_mapping
-from fedbus.sites.data_watch import DataWatch
+from fedbus.sites.examples.data_files import check_mapping
+from fedbus.sites.examples.data_watch import DataWatch
+from fedbus.sites.examples.site_data import read_examples
 from fedbus.sites.learner import SiteProblemError, SiteSetup
-from fedbus.sites.opening import first_summary
-from fedbus.sites.site_data import read_examples
+from fedbus.sites.learners.opening import first_summary
 from tests.support.photo_sites import CLASSES, class_of, write_photos
+from tests.unit.sites.examples.test_site_data import agree, code_run, own_folder  # noqa: F401
 from tests.unit.sites.photos.test_collection import TOOL_HEADER, write_table
-from tests.unit.sites.test_site_data import agree, code_run, own_folder  # noqa: F401
 
 PHOTOS = Path("photos")
 

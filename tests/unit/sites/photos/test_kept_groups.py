@@ -27,13 +27,13 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.formats import LaterFormatError
 from fedbus.class_sums.taught import TaughtSums
 from fedbus.preparing.models.pretrained import build_pretrained
-from fedbus.sites.audit import SENT_LOG
-from fedbus.sites.audit_text import audit_lines
-from fedbus.sites.head_learner import HeadLearner
+from fedbus.sites.approvals.audit_text import audit_lines
+from fedbus.sites.approvals.study_request import SiteTerms, run_request
 from fedbus.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.sites.learners.head_learner import HeadLearner
 from fedbus.sites.photos.kept_groups import GROUPS_FILE, kept_groups
 from fedbus.sites.photos.learner import PhotoLearner
-from fedbus.sites.study_request import SiteTerms, run_request
+from fedbus.sites.records.audit import SENT_LOG
 from tests.support.builders import ANY_REF
 from tests.support.own_code import task
 from tests.support.photo_sites import CLASSES, TEACHER_ACCURACY, is_rare, photo, write_photos, write_teacher

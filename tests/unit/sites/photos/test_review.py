@@ -26,7 +26,7 @@ from fedbus.sites.photos import review_page
 from fedbus.sites.photos.own_labels import OwnLabels
 from fedbus.sites.photos.review import SiteReview
 from fedbus.sites.photos.review_page import list_file, serve_review
-from fedbus.sites.study_book import Request, StudyBook
+from fedbus.sites.records.study_book import Request, StudyBook
 from tests.stored.databases import execute
 from tests.support.site_lists import TESTS, TRAINING, collection_of, logged, site_page
 

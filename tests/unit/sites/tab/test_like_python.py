@@ -15,13 +15,13 @@ from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.schemas.events import UserEvaluated
 from fedbus.labels.kept_adviser import adviser_of
 from fedbus.labels.label_list import LabelList
+from fedbus.sites.approvals.study_request import SiteTerms, run_request
 from fedbus.sites.learner import LocalTask, SiteRun, SiteSetup
 from fedbus.sites.photos.collection import Collector
 from fedbus.sites.photos.kept_groups import GROUPS_FILE, sketch_of
 from fedbus.sites.photos.learner import PhotoLearner
 from fedbus.sites.photos.record import opened_record
 from fedbus.sites.photos.review_page import list_file
-from fedbus.sites.study_request import SiteTerms, run_request
 from tests.support.builders import ref_of
 from tests.support.photo_sites import class_of, write_photos
 from tests.support.tab_calls import COORDINATOR, SITE, START_ID, Tab, TaughtRun
