@@ -13,7 +13,7 @@ from safetensors import safe_open
 from safetensors.numpy import save_file
 
 _LENGTH_BYTES = 8
-"""A file has so many bytes with the length of its JSON header, then the header, and then the data."""
+"""A file has this many bytes with the length of its JSON header, then the header, and then the data."""
 _STORED_AS = {"F32": "<f4", "F16": "<f2", "BF16": "<u2"}
 """numpy has no bfloat16, which is the upper half of a float32."""
 

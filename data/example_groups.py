@@ -25,7 +25,7 @@ _TIMES_CHANCE = 3
 _UNLIKELY = 0.05
 """Equal rows are surely copies if chance would give fewer than this many of them."""
 FEWEST_MISMATCHES = 10
-"""Labels can agree beyond chance only if chance would make at least so many pairs differ."""
+"""Labels can agree beyond chance only if chance would make at least this many pairs differ."""
 _RARE_CHANGES = 0.2
 """Groups keep their label if it differs within them at most this many times as often as by chance."""
 

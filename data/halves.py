@@ -17,7 +17,7 @@ _MOST_RETURNED = 0.25
 
 
 def first_half(groups: Groups, labels: Labels, start: Mask | None = None) -> Mask:
-    """Return which examples form the first half. That has n // 2 of them, if whole groups can add up to so many.
+    """Return which examples form the first half. That has n // 2 of them, if whole groups can add up to that many.
 
     Examples that are alone keep their half of `start` where they can.
     """

@@ -112,7 +112,7 @@ class Persons:
         return np.where(is_unknown, further, self.indices)
 
     def spread_over(self, rows: int) -> Persons:
-        """Return persons for so many rows without an id, whose count is at most the present one."""
+        """Return persons for this many rows without an id, whose count is at most the present one."""
         if self.indices is None:
             return self
         most_rows = math.ceil(max(1, rows) / max(1, self._count_of(self.indices)))
@@ -159,5 +159,5 @@ def joined_persons(parts: Sequence[Persons]) -> Persons:
 
 
 def has_many_repeats(rows: int, persons: int) -> bool:
-    """Return whether so many rows of so many persons make intervals too narrow."""
+    """Return whether this many rows of this many persons make intervals too narrow."""
     return rows - persons > _HARMLESS_SHARE * rows

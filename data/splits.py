@@ -35,7 +35,7 @@ ROW = "row"
 _LEAK_WARNING = "so the evaluation can be much better than it would be for new users"
 _FEW_GROUPED = 0.05
 _MANY_GROUPS = 20_000
-"""If so small a share of the examples is in groups, or there are so many groups, chance keeps the classes' shares."""
+"""If so small a share of the examples is in groups, or there are this many groups, chance keeps the classes' shares."""
 FindPersons = Callable[[Sequence[Table]], Persons]
 Split = Literal["by-user", "within-users"]
 
@@ -282,7 +282,7 @@ def _keep_small_classes_in_proportion(
 
 
 def _small_classes(totals: Counts, held_out: int) -> set[str | None]:
-    """Return the classes whose share of so many held-out examples is not left to chance."""
+    """Return the classes whose share of this many held-out examples is not left to chance."""
     limit = max(SMALL_CLASS_SHARE * max(totals.values()), _MANY_HELD_OUT * totals.total() / held_out)
     return {label for label, count in totals.items() if TINY_CLASS_SIZE < count < limit} - {None}
 
@@ -324,7 +324,7 @@ def _apportioned(totals: Counts, size: int) -> Counts:
 
 
 def _random_positions(labels: Sequence[str | None], counts: Counts, generator: np.random.Generator) -> list[int]:
-    """Return so many positions of each label. Taking the first ones would skew the classes of the first users."""
+    """Return this many positions of each label. Taking the first ones would skew the classes of the first users."""
     lacking = counts.copy()
     positions = []
     for position in generator.permutation(len(labels)).tolist():

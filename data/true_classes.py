@@ -24,7 +24,7 @@ FEWEST_CLASSES = 2
 """A single match can always be chance, and a constant prediction would be right on all of its photos."""
 MANY_CLASSES = 5
 FOLDERS_PER_CLASS = 10
-"""``MANY_CLASSES`` matches count only if at least one folder in so many matches."""
+"""``MANY_CLASSES`` matches count only if at least one folder in this many matches."""
 NO_FOLDER = "(no folder)"
 
 

@@ -110,8 +110,8 @@ class RunSettings(TypedDict, total=False):
     """Differential privacy for a linear or additive model: sites spend this ε of their budget for each row. Default:
     none; required if a site has a budget."""
     share_noise: int | None
-    """With secure aggregation, up to so many sites add its noise together. Default: as many as all sites with a budget
-    have agreed to."""
+    """With secure aggregation, up to this many sites add its noise together. Default: as many as all sites with a
+    budget have agreed to."""
     share_min_count: int | None
     """With secure aggregation, this minimum of rows applies to the total of an analysis plan or fit. It replaces the
     own minimum of each site that has agreed to that."""
@@ -405,8 +405,8 @@ class VisitorSettings(TypedDict, total=False):
     """The table ``visitors``."""
 
     places: int
-    """Learn from the visitors of a page, who keep their examples. Each round waits for so many. The run needs no data,
-    and has no last round by default."""
+    """Learn from the visitors of a page, who keep their examples. Each round waits for this many. The run needs no
+    data, and has no last round by default."""
     per_address: int | None
     """Most visitors of a round at one network address. Raise it for a school or an office. Default: fewer than half of
     the quorum, but at least 1."""

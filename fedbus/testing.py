@@ -241,7 +241,7 @@ def _check_effects(faults: Iterable[Fault], simulated: SimulatedBus) -> None:
 
 
 def _why_no_effect(fault: Fault, events: Sequence[Stored], seconds: float) -> str:
-    """Return why a fault had no effect on a run that took so many seconds, or an empty string."""
+    """Return why a fault had no effect on a run that took this many seconds, or an empty string."""
     round_number = fault.round if isinstance(fault, Restart | LostUpdate) else None
     where = "" if round_number is None else f" in round {round_number}"
     if isinstance(fault, Restart):
@@ -257,7 +257,7 @@ def _why_no_effect(fault: Fault, events: Sequence[Stored], seconds: float) -> st
 
 @cache
 def _some_examples(folder: Path, most: int) -> Path:
-    """Return a dataset with at most so many examples of another one. It is removed when the program ends."""
+    """Return a dataset with at most this many examples of another one. It is removed when the program ends."""
     dataset = load_dataset(folder)
     if len(dataset) <= most:
         return folder
@@ -275,7 +275,7 @@ def lose_update(user: str, *, round: int | None = None) -> Fault:
 
 
 def slow_down(user: str, factor: float) -> Fault:
-    """Let the user's device need so many times longer to train, download and upload.
+    """Let the user's device need this many times longer to train, download and upload.
 
     Raises:
         ValueError: The factor is not positive.

@@ -279,7 +279,7 @@ MODULES = {
             "MOST_POOLS": ("The number of pools from which they grow instead.", MOST_POOLS),
             "STANDARD_ERRORS": ("Width of the interval below which a model is clearly worse.", STANDARD_ERRORS),
             "FEWEST_EXAMPLES": ("No change on fewer examples is clear.", FEWEST_EXAMPLES),
-            "AXIS_MARGINS": ("An axis spans at least so many margins of chance.", AXIS_MARGINS),
+            "AXIS_MARGINS": ("An axis spans at least this many margins of chance.", AXIS_MARGINS),
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
             "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
             "WEAK_ACCURACY": ("A labeller below this accuracy gets a warning.", WEAK_ACCURACY),

@@ -22,7 +22,7 @@ from fedbus.data.sites.personal.word_lists import FILE, words_in
 
 DICTIONARY = Path("/usr/share/dict/american-english")
 USUAL_FAMILY_NAMES = 5_000
-"""Only so many of the census's family names count if they are words or regions too. Rarer ones include "Heart"."""
+"""Only this many of the census's family names count if they are words or regions too. Rarer ones include "Heart"."""
 USUAL_GIVEN_NAMES = 500
 """The same for each sex's given names, of which the rare ones include "Honey" and "Season"."""
 PLACES = "cities|city_names|countries|states|provinces|regions|counties|cantons|prefectures|departments"

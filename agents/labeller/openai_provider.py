@@ -59,7 +59,7 @@ _NO_TOKENS = Tokens(0, 0)
 
 
 class BatchLabeller:
-    """Ask about ``images_per_request`` images in one request, or fewer if the API refuses so many.
+    """Ask about ``images_per_request`` images in one request, or fewer if the API refuses that many.
 
     A batch that is refused, or whose reply cannot be read, is split into smaller ones. So one image does not cost the
     others their labels. If no reply is readable from the beginning, and no single image explains it, labelling ends

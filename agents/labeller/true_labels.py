@@ -22,7 +22,7 @@ from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
 
 _SAMPLE = 500
-"""So many photos show which classes occur. A user's own photos add to them."""
+"""This many photos show which classes occur. A user's own photos add to them."""
 
 
 class WithTrueLabels:

@@ -38,7 +38,7 @@ FIRST_PAUSE_S = 0.1
 LONGEST_PAUSE_S = 10.0
 """Longest pause in seconds, so that a site returns soon after a long outage."""
 MAX_RUNS = 16
-"""Most runs that a site or helper follows at once. By default, a gateway allows a token so many feeds of events."""
+"""Most runs that a site or helper follows at once. By default, a gateway allows a token that many feeds of events."""
 MAX_DOCUMENT_BYTES = 1 << 20
 """Largest task specification, and largest list of runs."""
 MAX_REFUSAL_BYTES = 1 << 16

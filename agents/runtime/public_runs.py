@@ -18,7 +18,7 @@ _FEWEST_TESTS = 20
 _FEWEST_TESTS_OF_CLASS = 3
 """With fewer test examples, a model that has lost a class is not even clearly worse than a perfect one."""
 _MOST_TESTED_CLASSES = 20
-"""So many classes show a ruined model, however many it has."""
+"""This many classes show a ruined model, however many it has."""
 
 
 def is_public(origin: str) -> bool:

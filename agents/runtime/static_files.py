@@ -17,7 +17,7 @@ from starlette.types import Scope
 HASHED_FOLDER = "assets"
 """The folder of files whose paths contain a hash of their content, so that browsers can keep them."""
 _SIZE_BYTES = 4
-"""A gzip file ends with its unpacked size in so many bytes, the lowest first (RFC 1952)."""
+"""A gzip file ends with its unpacked size in this many bytes, the lowest first (RFC 1952)."""
 NOT_BUILT_PAGE = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
 <h1>The dashboard is not built</h1>
 <p>The gateway works and native clients can train, but there is no dashboard in {directory}.</p>

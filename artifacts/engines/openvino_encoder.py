@@ -60,7 +60,7 @@ class OpenvinoEncoder:
     Args:
         callers: the number of threads whose calls can run at the same time. They share the weights. With more than
             one, the encoder does not work in a forked process.
-        thinning: the encoder gets one patch in so many.
+        thinning: the encoder gets one patch in this many.
     """
 
     def __init__(self, encoder: StoredEncoder, *, callers: int = 1, thinning: int = 1) -> None:

@@ -119,7 +119,7 @@ def check_batch(values: Floats, shape: tuple[int, ...]) -> None:
 
 
 def check_classes(labels: NDArray[np.int64], classes: int) -> None:
-    """Raise EngineError unless all labels are indices of so many classes."""
+    """Raise EngineError unless all labels are indices of this many classes."""
     if labels.size and not (labels.min() >= 0 and labels.max() < classes):
         raise EngineError(f"labels must be between 0 and {classes - 1}")
 

@@ -1,7 +1,7 @@
 """Make the frozen layers of a Vision Transformer skip patches of an image, which saves that share of their work.
 
 Clients train on several augmented copies of each misclassified image. The run setting ``corrections`` may let them pass
-these copies through the thinned layers. A *thinning* of 2 or 4 keeps one patch in so many.
+these copies through the thinned layers. A *thinning* of 2 or 4 keeps half or a quarter of the patches.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ def in_eight_bits(model: ModelProto, constants: Constants) -> Constants:
 
 
 def _without_smallest(names: Sequence[str], constants: Constants, most_values: float) -> list[str]:
-    """Leave out the smallest weights, up to so many values in all. Rounding harms small kernels most."""
+    """Leave out the smallest weights, up to this many values in all. Rounding harms small kernels most."""
     by_size = sorted(names, key=lambda name: constants[name].size)
     totals = accumulate(constants[name].size for name in by_size)
     return [name for name, total in zip(by_size, totals, strict=True) if total > most_values]

@@ -28,7 +28,7 @@ MANY_NUMBERS = 100
 """Count of numeric inputs above which the learning rate is lower.
 
 AdamW moves each weight by about the rate in its first steps. For correlated inputs, such as those of a time series,
-these moves add up, and the loss diverges. A table with so many numbers also gets no bins in `TableFeatures`.
+these moves add up, and the loss diverges. A table with that many numbers also gets no bins in `TableFeatures`.
 """
 RATE_FOR_MANY_NUMBERS = 0.005
 _RATE_FOR_FEW_NUMBERS = 0.05

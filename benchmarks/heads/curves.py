@@ -20,7 +20,7 @@ UNEVEN = "dirichlet:0.5"
 
 
 def with_visitors(study: Study, visitors: int, answers: int, seed: int) -> dict[str, float]:
-    """Return the accuracies and calibration errors after so many visitors.
+    """Return the accuracies and calibration errors after this many visitors.
 
     Without masks, the size of the rounds does not change the last head. So that run has a single round.
     """

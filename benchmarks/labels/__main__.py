@@ -41,7 +41,7 @@ BACKBONES = {
 DRAWN_SHARE = 0.9
 TRUE_LABELS_PER_CLASS = 5
 FEW, MORE = 20, 50
-"""A person labels so many photos."""
+"""A person labels this many photos."""
 _ALL_SETS = SETS | FURTHER_SETS
 Figures = dict[str, dict[str, list[float]]]
 """The value of each seed, by the table and the row."""

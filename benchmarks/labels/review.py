@@ -25,7 +25,7 @@ WIDTH = 768
 
 
 async def label_times(labels: LabelList, count: int) -> list[float]:
-    """Label so many photos in the page's order, and return the seconds of each request."""
+    """Label this many photos in the page's order, and return the seconds of each request."""
     async with review_page(labels) as address, httpx2.AsyncClient(timeout=120, trust_env=False) as client:
         page, _, token = address.partition("#token=")
         url = httpx2.URL(page).join("labels")

@@ -21,7 +21,7 @@ _MOST_WORKERS = 4
 
 
 class Setting(NamedTuple):
-    """Each worker decodes a batch of photos, and then passes it on so many threads."""
+    """Each worker decodes a batch of photos, and then passes it on this many threads."""
 
     dtype: str
     workers: int

@@ -142,7 +142,7 @@ def report_accuracy(
 
 
 async def measure_set(name: str, clones: Path, count: int, each: int, tested: int | None) -> None:
-    """Report the clicks and the accuracy of so many owners."""
+    """Report the clicks and the accuracy of this many owners."""
     of_set = _ALL_SETS[name]
     train, test = of_set.read(of_set.clone_in(clones))
     classes = sorted({*train.values(), *test.values()})

@@ -66,7 +66,7 @@ class Training:
         return self.after([]).order()[:count]
 
     def first_of_each_class(self, count: int) -> list[int]:
-        """Return so many photos of each class, or all that it has."""
+        """Return this many photos of each class, or all that it has."""
         return [int(photo) for label in np.unique(self.truth) for photo in np.flatnonzero(self.truth == label)[:count]]
 
     def weights(self, known: Sequence[int], *, carries_over: bool = True, are_sorted: bool = False) -> Floats:

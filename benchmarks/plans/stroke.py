@@ -67,7 +67,7 @@ async def run_study(folder: Path) -> None:
 
 
 async def timed(models: int, name: str) -> tuple[float, int]:
-    """Return the seconds and the rounds of a plan with the first so many of ``TEN_MODELS``."""
+    """Return the seconds and the rounds of a plan with the first ``models`` of ``TEN_MODELS``."""
     tables = [
         f'[models.model{index}]\nformula = "{formula}"\nfamily = "{family}"\n'
         for index, (formula, family) in enumerate(TEN_MODELS[:models])

@@ -25,7 +25,7 @@ def install_libraries() -> None:
 
 
 def sample_photos(folder: Path, count: int) -> list[Path]:
-    """Return at most so many photos from a folder and those below it, and always the same ones."""
+    """Return at most this many photos from a folder and those below it, and always the same ones."""
     photos = sorted(path for path in folder.rglob("*") if path.suffix.lower() in Image.registered_extensions())
     return random.Random(0).sample(photos, min(count, len(photos)))
 

@@ -130,7 +130,7 @@ class Crowd(Driver):
 
 
 def in_groups(examples: Labelled, size: int) -> list[Labelled]:
-    """Give each visitor so many of the examples."""
+    """Give each visitor this many of the examples."""
     return [
         (examples[0][first : first + size], examples[1][first : first + size])
         for first in range(0, len(examples[1]), size)

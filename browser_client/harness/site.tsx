@@ -79,7 +79,7 @@ class Tab {
 
   deleteAll = (): Promise<void> => deleteAll(this.site, this.record);
 
-  /** Store so many photos, and show them. */
+  /** Store this many photos, and show them. */
   async list(photos: number, classes: readonly string[]): Promise<void> {
     const jpegs = await Promise.all([0, 50, 100, 150, 200, 250, 300].map(colouredJpeg));
     const passed = Array.from({ length: photos }, (_, index) => ({

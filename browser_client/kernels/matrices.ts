@@ -5,7 +5,7 @@
  * without gaps. Without relaxed SIMD, all browsers can run this, and all processors give the same bits.
  */
 
-/** So many rows of the right matrix stay in the processor's cache while all rows of the left one pass. */
+/** This many rows of the right matrix stay in the processor's cache while all rows of the left one pass. */
 const BLOCK: usize = 48;
 
 /** Add the lanes of `sums`, and the products that do not fill a vector. */

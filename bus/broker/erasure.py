@@ -26,7 +26,7 @@ from fedbus.bus.schemas.subjects import DELETION_STREAM, EVENT_STREAM, deletion_
 NOTES = deletion_subject("events")
 """Subject of the notes. Each lists the sequences of events, and is written before these are erased."""
 EVENTS_PER_NOTE = 20_000
-"""With so many sequences, a note stays far below the broker's largest message."""
+"""With this many sequences, a note stays far below the broker's largest message."""
 _SEQUENCES = TypeAdapter(list[int])
 
 

@@ -7,7 +7,7 @@ import hashlib
 from pathlib import Path
 
 _LARGE_BYTES = 64 << 20
-"""Hashing so much takes longer than a tick of the files' clock, so any later change gives the file another time."""
+"""Hashing this much takes longer than a tick of the files' clock, so any later change gives the file another time."""
 _of_large_files: dict[tuple[int, ...], str] = {}
 """Digests by the identity of a file, which a move or a link keeps. Build, start and export each check a model's."""
 

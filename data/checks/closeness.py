@@ -115,7 +115,7 @@ def _pairs_in_time(survey: Survey, time: Column, order: Indices) -> Indices:
 
 
 def _clearly_exceeds(explained: float, baseline: float, pairs: int) -> bool:
-    """Return whether so many pairs leave much less of the label unexplained than the `baseline` does, beyond chance."""
+    """Return whether this many pairs leave much less of the label unexplained than `baseline` does, beyond chance."""
     unexplained = 1 - baseline
     margin = _STANDARD_ERRORS * unexplained / np.sqrt(pairs + 1)
     return bool(1 - explained < _MAX_REMAINING * unexplained - margin)

@@ -78,7 +78,7 @@ def _is_dose_or_count(smaller: NDArray[np.float64], counts: NDArray[np.int64]) -
 
 
 def _is_far(code: float, rows: int, smaller: NDArray[np.float64]) -> bool:
-    """Return whether a code in so many rows lies far beyond the smaller values of its column."""
+    """Return whether a code in this many rows lies far beyond the smaller values of its column."""
     largest = np.abs(smaller).max()
     if code not in _DIGIT_CODES:
         return bool(code > _FAR_FACTOR * largest)

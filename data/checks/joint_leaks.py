@@ -26,7 +26,7 @@ _EXACT_PRECISION = 0.98
 _EXACT_MIN_ROWS = 5
 """Fewest rows of its class that an exact flag marks."""
 _EXACT_MAX_CHANCE = 1e-6
-"""Highest probability that so many random rows would all be in the class. It is low, because many columns are tried."""
+"""Highest probability that this many random rows are all in the class. It is low, because many columns are tried."""
 _TEST_PRECISION = 1 / 3
 _TEST_LIFT = 5
 """A diagnostic test's least precision, and its least ratio to the class's share. Risk factors seldom reach both."""

@@ -65,7 +65,7 @@ def adjacent(order: Indices) -> Indices:
 
 
 def chance_margin(pairs: int) -> float:
-    """Return the share of the label that so many pairs can explain by chance: about two standard errors."""
+    """Return the share of the label that this many pairs can explain by chance: about two standard errors."""
     return float(2 / np.sqrt(pairs))
 
 

@@ -27,7 +27,7 @@ _FEW_TIMES = 5
 _MAX_EVENT_VALUES = 3
 """Most values of an event: censored, happened, and one competing event."""
 _USUAL_TERMS = 5
-"""So many values, such as 12, 24, 36, 48 and 60 months, make up most of a duration that was agreed in advance."""
+"""This many values, such as 12, 24, 36, 48 and 60 months, make up most of a duration that was agreed in advance."""
 _SIMILAR_SHARES = 0.25
 """Largest difference between two classes in their shares of rows up to any term (Kolmogorov's distance)."""
 

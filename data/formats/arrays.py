@@ -160,7 +160,7 @@ class _Collector:
         """For each field name, the name of the first structured array that had it."""
 
     def check(self, size: int) -> None:
-        """Raise TableError if the file may not unpack to so many bytes."""
+        """Raise TableError if the file may not unpack to this many bytes."""
         if size > self.limit:
             raise TableError(
                 f"{self._path} has {size_text(self._path.stat().st_size)}, and would unpack to more than the "

@@ -72,7 +72,7 @@ def find_held_out_copies(
 
 
 def finding_of_copies(names: Sequence[str], held_out: int) -> Finding:
-    """Return the finding that names the copies among so many held-out photos."""
+    """Return the finding that names the copies among this many held-out photos."""
     verb = "is also a training photo, and is" if len(names) == 1 else "are also training photos, and are"
     evidence = f"{len(names):,} of {held_out:,} held-out photos {verb} left out of the score"
     return Finding(

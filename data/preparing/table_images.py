@@ -43,7 +43,7 @@ _MAX_TABLES = 10
 _TABLE_BYTES = 1 << 24
 """Maximum size of such a table."""
 _COUNTED_MISSING = 10_000
-"""So many missing files of a table are counted in any case."""
+"""Up to this many missing files of a table are counted in any case."""
 _SUBMISSION = "submission"
 """Names a competition's form for predictions, such as Kaggle's sample_submission.csv. Its labels are placeholders."""
 _PREDICTED = "probability"

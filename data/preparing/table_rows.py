@@ -57,7 +57,7 @@ from fedbus.data.wording import OTHER_DATA, Note, number_of, quoted, some_of, su
 
 _STRAY_ROWS = 2
 _STRAY_SHARE = 0.02
-"""So many held-out targets, or this share of them, may lie outside the users' range by chance. More show a trend."""
+"""Up to this number or share of held-out targets may lie outside the users' range by chance. More show a trend."""
 _COUNT_NAMES = ("freq", "frequency", "count", "n")
 """Usual names, in lower case, of columns that count the rows that a summary of a table has merged."""
 

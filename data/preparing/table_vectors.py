@@ -183,7 +183,7 @@ def _refuse_doubts(column: AskedColumn, *, known: bool) -> None:
 
 
 def is_far_outside(column: NumberColumn, values: NDArray[Any], *, ranges: int) -> NDArray[np.bool]:
-    """Return which values lie outside the schema's range by more than so many of its widths, if it has a width."""
+    """Return which values lie outside the schema's range by more than this many of its widths, if it has a width."""
     margin = ranges * (column.high - column.low) or math.inf
     return (values < column.low - margin) | (values > column.high + margin)
 

@@ -58,7 +58,7 @@ def column_of_texts(table: Table, names: Sequence[str]) -> str | None:
 
 
 def _has_varied_words(table: Table, name: str, fewest: int) -> bool:
-    """Return whether most rows of a column differ, and have letters and at least so many words."""
+    """Return whether most rows of a column differ, and have letters and at least this many words."""
     long_enough = [cell for cell in _distinct(table, name) if len(cell.split()) >= fewest]
     phrases = [cell for cell in long_enough if any(map(str.isalpha, cell))]
     return len(phrases) > len(table) / 2

@@ -25,7 +25,7 @@ _DAY_ZERO = np.array(["1899-12-30", "1899-12-31", "1900-01-01"], "datetime64[D]"
 _FIRST_REAL_DAY = np.datetime64("1754-01-01")
 """Earlier dates are the first one of SQL Server or SPSS, or a year such as 0019."""
 _TELLING_DATES = 10
-"""Different dates that show a pattern. So many have no day beyond 12 by chance once in 10,000 columns."""
+"""Different dates that show a pattern. With this many, no day is beyond 12 by chance once in 10,000 columns."""
 _MOST_DAYS_SEEN = 15
 """Different numbers from 1 to 31 at the end of dates that suggest days, if their beginnings vary less."""
 

@@ -23,7 +23,7 @@ _COMMON = 0.1
 _FEWEST_FOR_CODES = 10
 _MINORITY = 0.25
 _FEWEST_FOR_SHARE = 30
-"""A site is suspected of reversed codes if it has so many cells, and a value of three quarters of them has at most a
+"""A site is suspected of reversed codes if it has this many cells, and a value of three quarters of them has at most a
 quarter at the other sites."""
 Shares = Mapping[str, float]
 """The share of a site's cells that each code has."""

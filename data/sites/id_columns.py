@@ -23,7 +23,7 @@ _INITIALS = re.compile(r"([A-Z]\.?){1,3}")
 FEWEST_NUMBERS = 3
 """One or two numbers under a header such as `patient` are more likely patients and controls."""
 MOST_KINDS = 4
-"""So many numbers under such a header may still be kinds of patients, if their rows have both sexes."""
+"""Up to this many numbers under such a header may still be kinds of patients, if their rows have both sexes."""
 MANY = 20
 """Fewer rows, or groups of them, can agree by chance."""
 _LONG_NUMBER = 7

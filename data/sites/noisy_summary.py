@@ -28,7 +28,7 @@ from fedbus.data.tables.single_cells import cells_of, numbers_of, words_of
 from fedbus.data.tables.table import Cells, Table
 
 _WEIGHT_OF_WORDS = 3.0
-"""A column of words gets so many times the budget of another column. A word must pass the threshold at a single site,
+"""A column of words gets this many times the budget of another column. A word must pass the threshold at a single site,
 whereas the histograms of numbers are added up over all sites."""
 DECIDING_CELLS = 10
 """Fewest cells that must agree to give a column a unit, or a type such as date. They must also be half of the filled

@@ -71,7 +71,7 @@ _FEWEST_SURE = {
     Naming.KEY: FEWEST_NUMBERS,
     Naming.PERSON: MOST_KINDS + 1,
 }
-"""From so many ids, a column names persons whatever the other columns say."""
+"""From this many ids, a column names persons whatever the other columns say."""
 _MIXED_SHARE = 0.25
 """Share of the groups with both sexes that rules a column out. A few are mistakes."""
 _SMALLEST_CODE = 1_000

@@ -182,7 +182,7 @@ def is_counter(name: str, numbers: NDArray[np.float64], share: float = 0.5) -> b
     """
     numbers = numbers[~np.isnan(numbers)]
     if len(numbers) > MANY_ROWS and np.ptp(numbers) < len(numbers) / 2:
-        # So few different whole numbers repeat too often, and need not be sorted.
+        # Whole numbers in such a narrow range repeat too often, and need not be sorted.
         return False
     steps = np.diff(np.sort(numbers))
     repeats = np.count_nonzero(steps == 0)

@@ -22,9 +22,9 @@ SHRINKAGE = 0.3
 _LOGITS_PER_DEVIATION = 1.5
 """The logit of a score of one standard deviation. Normal scores would allow more, but real ones have heavy tails."""
 _EXAMPLES_FOR_HALF = 1.5
-"""With so many examples in a class, the logits are halved, because its mean is still uncertain."""
+"""With this many examples in a class, the logits are halved, because its mean is still uncertain."""
 _EXAMPLES_OF_A_NAME = 3
-"""A class's name lowers that uncertainty as much as so many examples."""
+"""A class's name lowers that uncertainty as much as this many examples."""
 _USUAL_VARIANCE, _USUAL_VARIANCE_WEIGHT = 0.01, 5
 """The variance of scores before any can be measured, and the number of examples that this assumption is worth."""
 _FEWEST_FOR_MARGIN = 20
@@ -34,7 +34,7 @@ _SMALLEST_SCALE = 0.05
 _PRIOR_COUNT = 5
 """It is added to the examples of each class, so that a class without any can be predicted."""
 _LOG_DECIMALS = 3
-"""So few decimals hide the differences between processors in ``log``."""
+"""Rounding to this many decimals hides the differences between processors in ``log``."""
 _TINY = 1e-9
 """Less than this is rounding. A class without name and examples has no direction."""
 

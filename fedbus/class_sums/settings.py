@@ -28,7 +28,7 @@ MAX_STANDING_SUMS = 200_000_000
 ROUNDS_ON_REQUEST = 2_000
 """The default of ``rounds`` if sites label their own photos. Each time that an owner sends takes one."""
 _MOST_LIKE_SITES = 20
-"""Up to so many simulated users send Gram matrices as sites do, if each has more examples than a visitor."""
+"""Up to this many simulated users send Gram matrices as sites do, if each has more examples than a visitor."""
 _MOST_EXAMPLES_OF_A_VISITOR = 20
 """The default of ``examples_per_user``, which is the limit of a visitor."""
 

@@ -36,7 +36,7 @@ def suggested_epsilon(states: Sequence[SiteState], *, studies: int = 1, freed: f
 
 
 def unspent_cost(config: RunConfig, rounds: int) -> float:
-    """Return the cost that a site still reserves for a run, after it has answered so many rounds."""
+    """Return the cost that a site still reserves for a run, after it has answered this many rounds."""
     if config.row_epsilon is None or config.table_fit is None:
         return 0.0
     later_stages = SHARES[config.table_fit].stages[rounds:]

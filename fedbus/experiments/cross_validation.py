@@ -256,7 +256,7 @@ def _standardised_anew(parts: Sequence[Examples]) -> list[Examples]:
 
 
 def _count(folds: int | str, users: int) -> int:
-    """Return the number of folds. Raise PartitionError if the users cannot be divided into so many."""
+    """Return the number of folds. Raise PartitionError if the users cannot be divided into that many."""
     most = min(users, MAX_FOLDS)
     if folds == EACH_USER:
         count = users

@@ -68,7 +68,7 @@ class LocalRunner:
         return share_of(free, waiting, fitting)
 
     def start(self, run: ExperimentRun, path: Path, workers: int) -> None:
-        """Start a run with so many workers."""
+        """Start a run with this many workers."""
         receiver, sender = multiprocessing.Pipe(duplex=False)
         process = start_child(_run_in_process, sender, run, path, workers)
         sender.close()

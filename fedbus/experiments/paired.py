@@ -27,7 +27,7 @@ _SAME = 1e-6
 
 
 def _critical(pairs: int) -> float:
-    """Return the value of the t statistic from which so many pairs show a difference."""
+    """Return the value of the t statistic from which this many pairs show a difference."""
     from scipy.special import stdtrit
 
     return float(stdtrit(pairs - 1, (1 + CONFIDENCE) / 2))
@@ -44,7 +44,7 @@ def _margin(deviation: float, pairs: int) -> float:
 
 
 def detectable(deviation: float, pairs: int) -> float:
-    """Return the true difference that so many pairs show with the probability ``POWER``.
+    """Return the true difference that this many pairs show with the probability ``POWER``.
 
     With a true difference, the t statistic has a noncentral t distribution. ``nctdtrinc`` finds the noncentrality at
     which it stays below the critical value with the probability 1 - ``POWER``. The standard error scales that to a

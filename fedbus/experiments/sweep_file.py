@@ -208,7 +208,7 @@ def resolve_runs(
 
 
 def seeds_of(seeds: Any, first: Any) -> tuple[int, ...]:
-    """Return the seeds of an experiment. A number stands for so many seeds from ``first`` on.
+    """Return the seeds of an experiment. A number stands for this many seeds from ``first`` on.
 
     Raises:
         RunFileError: the list is empty, or a seed is impossible or occurs more than once.

@@ -14,7 +14,7 @@ from fedbus.labels.listing import NO_CORRECTION, Correction, Entry, Listing
 from fedbus.labels.messages import Advice, ListedPhoto, Review
 
 LAST_LABELS = 5
-"""The changes by so many labels are counted. A single label often changes nothing, although the next one does."""
+"""The changes by this many labels are counted. A single label often changes nothing, although the next one does."""
 _RUNNERS_UP = 5
 """Classes after the labeller's best that the page offers first."""
 _KEPT_GUESSES = 4 * LAST_LABELS

@@ -130,7 +130,7 @@ def separator_of_usual_columns(content: bytes) -> str | None:
 
 
 def read_sheet(path: Path, content: bytes, photos: int) -> Sheet:
-    """Read the saved file of a list with so many photos.
+    """Read the saved file of a list with this many photos.
 
     Raises LabelListError if the columns file and label are missing, or if it has far too many rows.
     """

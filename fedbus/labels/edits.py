@@ -18,7 +18,7 @@ from fedbus.labels.listing import NO_CORRECTION
 from fedbus.labels.store import Store
 
 _FEW_EMPTIED = 3
-"""So many emptied labels are taken for intended, even in a short file."""
+"""Up to this many emptied labels are taken for intended, even in a short file."""
 
 
 class _Edit(NamedTuple):

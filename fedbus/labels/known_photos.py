@@ -28,10 +28,10 @@ from fedbus.labels.sketches import Form, Sketch, recognise, sketch_of
 from fedbus.labels.store import Side, Store
 
 _SAMPLE_BYTES = 16 * 1024
-"""So much is read at the start, the middle and the end of a file. A job may use few of very many large photos."""
+"""This much is read at the start, the middle and the end of a file. A job may use few of very many large photos."""
 _DECODED_SIDE = 128
 _FEW_PHOTOS = 100
-"""Decoding so many needs no progress bar."""
+"""Decoding up to this many needs no progress bar."""
 LARGE_PHOTOS = ImageFormat(size=224, channels=3)
 """A format for which photos are decoded in several threads."""
 

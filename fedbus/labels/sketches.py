@@ -20,7 +20,7 @@ from fedbus.labels.photos import as_jpeg
 Sketch = NDArray[np.float32]
 _MOST_SIDE = 12
 _LEAST_SHRINKING = 4
-"""A sketch is at least so many times smaller than a thumbnail, which evens out the noise of JPEG."""
+"""A sketch is at least this many times smaller than a thumbnail, which evens out the noise of JPEG."""
 _SMALL_SIDE = 128
 """Only in smaller thumbnails does JPEG change a sketch, so only these are worth the time to encode."""
 _MOST_DIFFERENCE = 2.5

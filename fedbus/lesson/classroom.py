@@ -405,7 +405,7 @@ def quorum_among(phones: Sequence[Phone], *, is_defended: bool) -> int:
     """Return how many updates close a round of these phones.
 
     The quorum is rounded down, so that even a round of two phones ends if one has its screen locked. The defence needs
-    an honest majority among the updates, so it waits for at least ``FEWEST_TO_CHEAT`` if there are so many phones.
+    an honest majority among the updates, so it waits for at least ``FEWEST_TO_CHEAT`` if there are that many phones.
     """
     awaited = sum(not phone.is_stuck for phone in phones)
     quorum = max(1, int(QUORUM * awaited))

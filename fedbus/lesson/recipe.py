@@ -87,5 +87,5 @@ def ignored_users(config: RunConfig, updates: Mapping[str, bytes], parameters: i
 
 
 def saboteurs_among(phones: int) -> int:
-    """Return how many of so many phones cheat: 1 of 3 to 6, 2 of 7 to 11, and 6 of 30."""
+    """Return how many of this many phones cheat: 1 of 3 to 6, 2 of 7 to 11, and 6 of 30."""
     return 0 if phones < FEWEST_TO_CHEAT else (phones + 3) // 5

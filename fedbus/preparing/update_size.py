@@ -9,7 +9,7 @@ from fedbus.agents.gateway.settings import GatewaySettings
 
 
 def check_update_size(config: RunConfig, parameters: int) -> None:
-    """Raise SettingsConflictError if an update of so many trained parameters is above the gateway's limit."""
+    """Raise SettingsConflictError if an update of this many trained parameters is above the gateway's limit."""
     size = encoded_size(config.encoding, parameters)
     limit = GatewaySettings().max_upload_bytes
     if size > limit:

@@ -53,7 +53,7 @@ class RealUserReport(Frozen):
     round: int | None = Field(description="the round of the run's result, or another if it has not scored that")
     together: Score | None = Field(description="score of that round's model")
     alone_round: int | None = Field(description="its best local-only round; the newest if there are only named means")
-    alone: Score | None = Field(description="score of its local-only baseline after so many rounds")
+    alone: Score | None = Field(description="score of its local-only baseline after this many rounds")
     problem: str = Field(description="why it does not take part")
     why_no_scores: str = Field(description="why its newest answer has no scores")
     excused: dict[int, str] = Field(description="why a round went on without it, by round")

@@ -24,7 +24,7 @@ _TABLE_ROWS = 200
 
 AdamW's first steps have the same size for each user, so the average then follows the majority and misses that class."""
 _MOST_LARGE_USERS = 20
-"""Up to so many users with more than the default examples send class sums that give exactly the pooled head."""
+"""Up to this many users with more than the default examples send class sums that give exactly the pooled head."""
 _MANY_OWNERS = 1_000
 """Number of owners above which a user gets the examples of several. With one user each, a round would take minutes."""
 BY_USER = "by-user"

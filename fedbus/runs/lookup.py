@@ -96,7 +96,7 @@ async def _run_names(bus: EventBus) -> list[str]:
 
 
 async def await_event(bus: EventBus, subjects: Sequence[str], *, within_s: float) -> Payload | None:
-    """Wait for an event on one of these subjects, and return it, or None after so many seconds."""
+    """Wait for an event on one of these subjects, and return it, or None after this many seconds."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(within_s), bus.follow(subjects, essential=True) as items:
             async for item in items:

@@ -26,7 +26,7 @@ def photo(drawing: Image.Image, random: np.random.Generator) -> Image.Image:
 
 
 def _spanning(drawing: Image.Image, pixels: float) -> Image.Image:
-    """Return a drawing without its transparent margin, and with a longer side of so many pixels."""
+    """Return a drawing without its transparent margin, and with a longer side of this many pixels."""
     cropped = drawing.crop(drawing.getbbox())
     factor = pixels / max(cropped.size)
     width, height = (max(1, round(extent * factor)) for extent in cropped.size)

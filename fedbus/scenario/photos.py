@@ -101,7 +101,7 @@ def write_photos(folder: Path, split: PhotoSplit) -> None:
 
 
 def example_photos(count: int = FULL_SIZE) -> Path:
-    """Return a folder with so many photos. Write it if it is missing or damaged."""
+    """Return a folder with this many photos. Write it if it is missing or damaged."""
 
     def write(scratch: Path) -> Path:
         write_photos(scratch / "photos", split_photos(count))

@@ -20,7 +20,7 @@ class LostUpdate:
 
 @dataclass(frozen=True)
 class SlowDevice:
-    """The user's device needs so many times longer to train, download and upload."""
+    """The user's device needs this many times longer to train, download and upload."""
 
     user: str
     factor: float

@@ -208,7 +208,7 @@ class SimulatedFleet:
         return drawn
 
     def _period(self, user: str, at_s: float, later: int) -> tuple[float, float]:
-        """Return start and end of the available period in the cycle at ``at_s``, or so many cycles later."""
+        """Return start and end of the available period in the cycle at ``at_s``, or this many cycles later."""
         cycle_s = self._cycle_s
         share = self._share
         # These draws decide when the device's cycles begin, how long its period is, and where that lies in a cycle.

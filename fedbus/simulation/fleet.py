@@ -40,7 +40,7 @@ class Device(NamedTuple):
     upload_bytes_s: float
 
     def training_s(self, predicted: int, trained: int) -> float:
-        """Return the seconds to predict and train so many examples. Each epoch and augmented copy counts."""
+        """Return the seconds to predict and train this many examples. Each epoch and augmented copy counts."""
         return (predicted * PREDICTION_COST + trained) / self.examples_per_s
 
 

@@ -86,7 +86,7 @@ def _nameless_file() -> int:
 
 
 def allow_more_files(count: int) -> None:
-    """Let this process open so many further files, if the system allows. The usual 1,024 suffice for 200 workers."""
+    """Let this process open this many further files, if the system allows. The usual 1,024 suffice for 200 workers."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with contextlib.suppress(OSError, ValueError):
         needed = len(os.listdir("/dev/fd")) + count
@@ -123,7 +123,7 @@ class FreshProcess:
         return self._process.poll()
 
     def join(self, timeout: float | None = None) -> None:
-        """Wait at most so many seconds for the end of the process, and then end those that it has started."""
+        """Wait at most this many seconds for the end of the process, and then end those that it has started."""
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._process.wait(timeout)
         with contextlib.suppress(ProcessLookupError, PermissionError):

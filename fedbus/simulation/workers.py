@@ -136,7 +136,7 @@ class Elastic:
                 return
 
     def _workers_pay(self, round_s: float) -> bool:
-        """Return whether workers are worth their start, after so many seconds of training in this round."""
+        """Return whether workers are worth their start, after this many seconds of training in this round."""
         if self._most <= 1 or round_s <= ALONE_S:
             return False
         return self._learner.forks or self._total_s > FRESH_AFTER_S + self._learner.start_s

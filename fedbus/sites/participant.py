@@ -229,7 +229,7 @@ class Participant:
         return reading.persons if reading else None
 
     def _are_enough(self, count: int, what: str) -> bool:
-        """Return whether means over so many persons may leave the site. The first refusal logs both numbers."""
+        """Return whether means over this many persons may leave the site. The first refusal logs both numbers."""
         # Scores are sent for each half of the held-out examples, and each half needs `min_count` of them.
         needed = 2 * self._setup.min_count
         if count < needed and not self._has_explained_count:

@@ -42,13 +42,13 @@ def with_decimals(value: float, decimals: int) -> str:
 
 
 def decimals_for(value: float, digits: int = _USUAL_DIGITS) -> int:
-    """Return the decimals that give a finite number so many significant digits."""
+    """Return the decimals that give a finite number this many significant digits."""
     _, exponent = f"{value:.{digits - 1}e}".split("e")
     return max(0, digits - 1 - int(exponent))
 
 
 def number_text(value: float, digits: int = _USUAL_DIGITS) -> str:
-    """Format a number with so many significant digits, but keep all before the point: "0.120", "18,608"."""
+    """Format a number with this many significant digits, but keep all before the point: "0.120", "18,608"."""
     if value == 0:
         return "0"
     if _SMALLEST_PLAIN <= abs(value) < _LARGEST_PLAIN:

@@ -106,7 +106,7 @@ async def until_event(bus: Bus, run: str, *kinds: type[Payload], after: int = 0)
 
 
 async def until_events(bus: Bus, run: str, kind: type[Payload], *, count: int) -> list[Any]:
-    """Wait for so many events of a type, and return what they say."""
+    """Wait for this many events of a type, and return what they say."""
     found: list[Payload] = []
     async with asyncio.timeout(DEADLINE_S), bus.follow(events_of(run)) as items:
         async for item in items:

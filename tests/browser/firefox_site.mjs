@@ -1,7 +1,7 @@
 /**
  * Be the owner of a site in Firefox: `node firefox_site.mjs BROWSER LINK ALBUM CLASSES LABELS`.
  *
- * CLASSES is a JSON file with the class of each photo in the folder ALBUM. The owner gives so many LABELS, and reloads
+ * CLASSES is a JSON file with the class of each photo in the folder ALBUM. The owner labels LABELS photos, and reloads
  * the page after half of them and once the model is there. Prints what the page has shown and saved, as JSON.
  */
 import { readFile } from 'node:fs/promises';

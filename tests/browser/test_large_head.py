@@ -20,7 +20,7 @@ async def test_a_tab_with_threads_agrees_with_a_native_client(
     chromium: Browser, harness_page: Path, built_once: BuiltOnce
 ) -> None:
     folder = large_head_artifacts(built_once)
-    # The steps of so many epochs exceed the limit of pending rows.
+    # The steps of this many epochs exceed the limit of pending rows.
     recorded = corrections_task(folder, epochs=12, skips_unlabelled=True)
     (tab,) = await harness(chromium, harness_page, recorded, engine="vit-wasm", isolated=True, threads=2)
     native = trained_natively(folder, recorded)

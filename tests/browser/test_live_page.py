@@ -33,7 +33,7 @@ from tests.unit.reports.test_table_usage import CLASSES, GERMAN, prepare_table, 
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 WINDOW = 16
-"""Number of consecutive pixel bytes to search for in the sent data. So many do not match by chance."""
+"""Number of consecutive pixel bytes to search for in the sent data. This many cannot match by chance."""
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")

@@ -152,7 +152,7 @@ class Machine:
         return "machine.html"
 
     async def play(self, page: Page, steps: int) -> None:
-        """Take so many random steps. Then make sure that nothing else was on its way."""
+        """Take this many random steps. Then make sure that nothing else was on its way."""
         self.page = page
         await self.check()
         for _ in range(steps):

@@ -174,7 +174,7 @@ def test_a_kill_before_any_write_changes_no_result(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, commit: str, name: str
 ) -> None:
     def migrated(writes: int | None) -> tuple[bool, dict[Path, bytes]]:
-        """Return whether the first attempt got through with so many writes, and the files after the second."""
+        """Return whether the first attempt got through with this many writes, and the files after the second."""
         folder = unpack_sample("site", commit, tmp_path / str(writes)) / name
         count = itertools.count()
 

@@ -27,7 +27,7 @@ def with_recall(accuracy: float, recall: float) -> Score:
 
 
 class Story:
-    """The events of a run whose base model has the score ``base`` on so many held-out examples."""
+    """The events of a run whose base model has the score ``base`` on this many held-out examples."""
 
     def __init__(self, base: float | Score = 0.6, examples: int = 40, best_by: str = "accuracy") -> None:
         visitors = VisitorSpec(places=1, has_held_out=examples > 0)

@@ -383,7 +383,7 @@ def own_figures() -> dict[str, Any]:
 
 
 def with_labeller(*agreeing: int, has_things: bool = True, true_classes: bool = False, new_head: bool = False) -> Case:
-    """Complete a run whose models agree with a labeller on so many of 8 held-out photos. Two show unseen things."""
+    """Complete a run whose models agree with a labeller on this many of 8 held-out photos. Two show unseen things."""
     case = Case(RunView(RUN))
     settings = config(rounds=len(agreeing), users=1)
     started = run_started(settings.model_copy(update={"labelling": LabellingSpec(provider="openai")}))

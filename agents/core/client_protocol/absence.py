@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.real_users import EXCUSED, LEAVING, PROBLEMS, Pr
 from fedbus.bus.schemas.payload import Payload
 
 WhyAbsent = Callable[[str, float], Problem | None]
-"""Takes a site and a number of seconds. Returns the problem if the site is revoked or away for so long, else None."""
+"""Takes a site and a number of seconds. Returns the problem if the site is revoked or away for that long, else None."""
 _AWAITED_PROBLEMS: tuple[Problem, ...] = ("undecided", "held_back")
 """The site's operator has yet to approve the study, or to release data that have changed. That can happen at any
 moment, so such a site gets as much time as one that is away."""

@@ -21,7 +21,7 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.data.wording import number_of
 
 SHARES = 20
-"""One site can request one in so many of the run's rounds."""
+"""One site can request one in this many of the run's rounds."""
 KEPT_SHARES = 2
 """The shares at the end of the run that only the coordinator can request."""
 Obstacle = Literal["open", "used_up"]

@@ -27,7 +27,7 @@ MAX_DATA_BYTES = 318 * 1024
 MAX_DROPPED = 1_000
 """Dropped images that ``images.labelled`` lists. Each takes up to 60 bytes without its raw label."""
 _STEPS = 1_000_000
-"""Probabilities are multiples of one in so many, which keeps their JSON short."""
+"""Probabilities are multiples of 1 divided by this, which keeps their JSON short."""
 
 
 @dataclass(frozen=True)

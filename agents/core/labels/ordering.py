@@ -14,7 +14,7 @@ from fedbus.agents.core.labels.carrying_over import Mask
 from fedbus.agents.core.labels.similarity import Floats, Indices, Similarity
 
 CHOSEN = 50
-"""So many photos are chosen by their coverage. Further ones follow by their doubt alone."""
+"""Up to this many photos are chosen by their coverage. Further ones follow by their doubt alone."""
 _LEAST_DOUBT = 0.02
 _NOVELTY_EXPONENT = 3
 """Rare classes lie far from all labels, so such photos count much more."""

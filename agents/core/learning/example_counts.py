@@ -1,6 +1,6 @@
 """Count the examples and the training steps of a task, so that the server can check and use a client's report.
 
-With a ``batch_size``, a step is a batch of so many examples. Without one, it is a single image with its
+With a ``batch_size``, a step is a batch of that many examples. Without one, it is a single image with its
 ``augmentations`` augmented copies.
 """
 

@@ -55,7 +55,7 @@ class Copies(NamedTuple):
     Attributes:
         key: identifies the copies, so that their cached features can be found without making them.
         make: returns the inputs, [m, ...].
-        thinning: a vision transformer may look at only one in so many patches of each copy, to save time. An engine
+        thinning: a vision transformer may look at only one in this many patches of each copy, to save time. An engine
             with the optional method ``thinned_features`` then uses that instead of ``features``.
     """
 

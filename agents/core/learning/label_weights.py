@@ -46,7 +46,7 @@ def as_matrix(weights: Weights, classes: int) -> NDArray[np.float64]:
 
 
 def weights_problem(weights: Weights, examples: int, classes: int) -> str:
-    """Return why weights do not fit so many examples and classes, or an empty text."""
+    """Return why weights do not fit this many examples and classes, or an empty text."""
     if len(weights) not in (0, examples):
         return f"weights are for {len(weights)} examples instead of {examples}"
     for pairs in weights:

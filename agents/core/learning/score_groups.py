@@ -24,7 +24,7 @@ MOST_GROUPS = 32
 _LIMITS = np.array([-2.22, -1.13, -0.66, -0.32, 0, 0.32, 0.66, 1.13, 2.22])
 """The limits of eighths of a normal distribution, adjusted so that evenly filled eighths have the deviation 1."""
 _FENCE = 2
-"""An output counts as at most so many interquartile ranges beyond a quartile, or it would dominate its group."""
+"""An output counts as at most this many interquartile ranges beyond a quartile, or it would dominate its group."""
 LARGEST_ERROR = 0.03
 """A class is left out if its groups misstate its AUC by more, as for a few examples with only two different outputs."""
 

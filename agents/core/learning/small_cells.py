@@ -15,7 +15,7 @@ from fedbus.data.person_counts import EACH_ROW, Persons
 Mask = NDArray[np.bool]
 Numbers = NDArray[np.float64]
 _DOMINANCE = 1e4
-"""Rows dominate if their squared deviations exceed those of all others so many times. A sum then shows two digits."""
+"""Rows dominate if their squared deviations exceed those of all others this many times. A sum then shows two digits."""
 _FEWEST_DOMINATED = 10
 """Among fewer other rows, some deviations are tiny by chance."""
 

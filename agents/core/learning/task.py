@@ -31,7 +31,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 
 MAX_JOINED = 20
-"""Most uncounted steps (see ``StepBatch``) that are joined. Their gradients add up, so many would overshoot."""
+"""Most uncounted steps (see ``StepBatch``) that are joined. Their gradients add up, that many would overshoot."""
 _PREDICTED_VALUES = 1 << 22
 """Largest number of values for which several users' examples are predicted together: 16 MB as float32."""
 

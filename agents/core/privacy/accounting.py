@@ -27,7 +27,7 @@ from fedbus.agents.core.schemas.visitors import VISITOR_ROUNDS
 LARGEST_USEFUL_EPSILON = 10.0
 """Messages describe a larger ε as too weak for a formal guarantee."""
 _FAST_USERS = 2
-"""The budget of an asynchronous run lets users take part so many times as often as the average."""
+"""The budget of an asynchronous run lets users take part this many times as often as the average."""
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ class Terms:
         return [name for name in self.helpers if name != OWN_HELPER]
 
     def epsilon_after(self, participations: int) -> float | None:
-        """Return the ε of a user who counts in so many sums, or None without noise."""
+        """Return the ε of a user who counts in this many sums, or None without noise."""
         return epsilon_of(self.noise / self.sensitivity, participations, self.delta) if self.noise else None
 
     @property
@@ -108,7 +108,7 @@ def _needed_participations(config: RunConfig) -> int:
 
 @functools.lru_cache(maxsize=256)
 def epsilon_of(noise: float, participations: int, delta: float) -> float:
-    """Return the ε of a user who counts in so many sums, rounded up to three decimals. ``noise`` is above 0."""
+    """Return the ε of a user who counts in this many sums, rounded up to three decimals. ``noise`` is above 0."""
     if participations == 0:
         return 0.0
     return _smallest(lambda epsilon: is_within(epsilon, delta, noise, participations))
@@ -127,7 +127,7 @@ def noise_for(epsilon: float, participations: int, delta: float) -> float:
 
 
 def is_within(epsilon: float, delta: float, noise: float, participations: int) -> bool:
-    """Return whether a user who counts in so many sums with this noise stays within the budget."""
+    """Return whether a user who counts in this many sums with this noise stays within the budget."""
     return noise > 0 and _delta(epsilon, noise, participations) <= delta
 
 

@@ -40,7 +40,7 @@ _ZEROS = memoryview(bytes(8 * _BLOCK))
 Integers = NDArray[np.uint64]
 """Integers modulo 2**64."""
 RandomBytes = Callable[[int], bytes]
-"""Returns so many random bytes, as ``os.urandom`` does."""
+"""Returns this many random bytes, as ``os.urandom`` does."""
 
 
 class UserReport(NamedTuple):

@@ -75,7 +75,7 @@ class _Sampler:
         return kept
 
     def _laplace(self, proposals: int) -> _Numbers:
-        """Return at most so many integers. The probability of x is proportional to ``exp(-|x| / sigma)``."""
+        """Return at most this many integers. The probability of x is proportional to ``exp(-|x| / sigma)``."""
         # Draw |x| modulo sigma first: a uniform number that is kept with the probability exp(-low / sigma).
         low = self._below(self._sigma, proposals)
         values = low[self._exp(proposals, lambda indices: self._ratio(low[indices]))]
@@ -108,7 +108,7 @@ class _Sampler:
 
     @staticmethod
     def _repeat(accepted: _Flags, times: _Numbers, coins: Callable[[_Numbers], _Flags]) -> None:
-        """Toss the coin of each accepted value so many ``times``, and clear its flag in ``accepted`` at any False."""
+        """Toss the coin of each accepted value this many ``times``, and clear its flag in ``accepted`` at any False."""
         going = np.flatnonzero(accepted)
         done = 0
         while len(going := going[times[going] > done]):

@@ -28,7 +28,7 @@ class AsynchronousRound(RoundState):
 
     Attributes:
         period_s: seconds from the opening after which one update is enough.
-        max_staleness: an update whose task is from more than so many rounds ago is rejected.
+        max_staleness: an update whose task is from more than this many rounds ago is rejected.
         is_last: whether this is the run's last round. Later updates are then rejected instead of left for the next one.
         surplus: updates after the one that completes the quorum, by user. One of them counts if an earlier update is
             rejected. The others are left for the next round.

@@ -15,7 +15,7 @@ class BusyUsers:
     restarts while it assigns a round's tasks selects the same users again.
 
     Args:
-        max_staleness: a task from more than so many rounds ago is no longer open.
+        max_staleness: a task from more than this many rounds ago is no longer open.
     """
 
     def __init__(self, max_staleness: int) -> None:

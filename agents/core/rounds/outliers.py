@@ -32,11 +32,11 @@ With more, a reversed update of three times its size harms non-IID runs.
 _EXPLAINED_FACTOR = 1.5
 """An update stays if it is within this multiple of a norm that an earlier round or its longer training explains."""
 FOR_EACH_HOSTILE = 10
-"""One of so many updates may be hostile without raising the usual norm. Fewer updates get a wider margin."""
+"""One of this many updates may be hostile without raising the usual norm. Fewer updates get a wider margin."""
 _MOST_HOSTILE = 10
-"""Most updates above the usual norm. A simulation has to keep so many in memory."""
+"""Most updates above the usual norm. A simulation has to keep that many in memory."""
 _MANY_UPDATES = 200
-"""Beyond so many updates, the margin grows with their number, because each one moves the mean less."""
+"""Beyond this many updates, the margin grows with their number, because each one moves the mean less."""
 
 
 class UpdateSize(NamedTuple):
@@ -115,7 +115,7 @@ class OutlierRule:
 
 
 def _rank_of_usual(updates: int) -> int:
-    """Return which largest value is the usual one in a round of so many updates: 2 means the second largest."""
+    """Return which largest value is the usual one in a round of this many updates: 2 means the second largest."""
     return 1 + min(max(1, updates // FOR_EACH_HOSTILE), _MOST_HOSTILE)
 
 

@@ -40,7 +40,7 @@ _CLIPPING_RATE = 0.2
 _TARGET_UNCLIPPED = 0.5
 """The share of updates that should need no clipping. The adapted norm then approaches their median."""
 _NORM_BITS = 10
-"""Significant bits of an adapted norm. So few hide the differences between CPUs in ``exp``."""
+"""Significant bits of an adapted norm. Rounding to them hides the differences between CPUs in ``exp``."""
 
 
 def largest_clip_norm(config: RunConfig) -> float:

@@ -225,7 +225,7 @@ def _weaknesses(config: RunConfig, terms: Terms, earlier: RunConfig | None) -> I
 
 def _last_round(config: RunConfig, terms: Terms) -> int:
     """Return the last round that has enough users with a budget, if every selected user takes part."""
-    # Each user may be in ``max_participations`` rounds. The remainder gives one more if the helpers unmask so few.
+    # Each user may be in ``max_participations`` rounds. The remainder gives one more if it is enough to unmask.
     full_rounds, users_left = divmod(config.users * terms.max_participations, config.round_updates)
     return full_rounds + 1 if users_left >= terms.min_users else full_rounds
 

@@ -55,7 +55,7 @@ def check_inputs_of_helpers(state: RoundState) -> None:
 
 
 def without_masks(masked: NDArray[np.uint64], sums: Sequence[Buffer], helpers: int) -> NDArray[np.int64]:
-    """Subtract the sums of so many helpers from a masked total. Raise UnusableSumError if one has the wrong size."""
+    """Subtract the sums of this many helpers from a masked total. Raise UnusableSumError if one has the wrong size."""
     if len(sums) != helpers or any(len(data) != masked.nbytes for data in sums):
         raise UnusableSumError(f"each helper's sum must have {masked.nbytes} bytes")
     total = masked.copy()

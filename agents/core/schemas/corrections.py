@@ -13,7 +13,7 @@ class Shortcuts(NamedTuple):
     """The work that clients may save.
 
     Attributes:
-        thinning: the frozen layers see one in so many patches of an augmented copy. If that is more than 1, the image
+        thinning: the frozen layers see one in this many patches of an augmented copy. If that is more than 1, the image
             weighs as much as all its copies.
         joins_repetitions: the images that the model already predicts as labelled are repeated in a single step.
         skips_unlabelled: images without a label are not predicted, unless the run needs that.

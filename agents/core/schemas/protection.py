@@ -181,7 +181,7 @@ class Statement(Frozen):
         description="0: all updates of a sum were trained with the same model and settings; "
         "else the most rounds that a task may be old",
     )
-    epsilon: float | None = Field(ge=0, description="ε of a user who takes part so often; null without noise")
+    epsilon: float | None = Field(ge=0, description="ε of a user who takes part this often; null without noise")
     delta: float = Field(gt=0, lt=1, description="δ for this ε")
 
 

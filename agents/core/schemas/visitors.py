@@ -26,7 +26,7 @@ class VisitorSpec(Frozen):
 
     places: int = setting(
         ...,
-        "Learn from the visitors of a page, who keep their examples. Each round waits for so many. The run needs no "
+        "Learn from the visitors of a page, who keep their examples. Each round waits for this many. The run needs no "
         "data, and has no last round by default.",
         ge=1,
         le=MAX_PLACES,

@@ -19,13 +19,13 @@ from fedbus.agents.core.views.clearly_worse import lowest_merit
 Verdict = Literal["gain", "loss", "unclear"]
 NO_CLEAR_CHANGE = "no clear change"
 FEWEST_EXAMPLES = 5
-"""A clear change needs so many examples. Four of them all change in one direction by chance once in 16 times."""
+"""A clear change needs this many examples. Four of them all change in one direction by chance once in 16 times."""
 AXIS_MARGINS = 3
-"""An axis spans at least so many margins of chance, so that noise fills only a small part of it."""
+"""An axis spans at least this many margins of chance, so that noise fills only a small part of it."""
 
 
 def chance_margin(measure: Measure, first: float, second: float, examples: int) -> float | None:
-    """Return how far two scores on so many examples can differ by chance, or None if their spread is unknown."""
+    """Return how far two scores on this many examples can differ by chance, or None if their spread is unknown."""
     if examples < 1:
         return None
     low, high = sorted((first, second))
@@ -51,7 +51,7 @@ def _width_of_loss(loss: float, examples: int) -> float:
 
 
 def verdict_on(measure: Measure, before: float, after: float, examples: int) -> Verdict | None:
-    """Judge a change of a score on so many examples. Return None if the measure's spread is unknown."""
+    """Judge a change of a score on this many examples. Return None if the measure's spread is unknown."""
     if measure.key == R2.key:
         # No model with a negative R² is better than always guessing the mean.
         before = max(0, before)

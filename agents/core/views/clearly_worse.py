@@ -32,7 +32,7 @@ def deciding_criterion(evaluated: ModelEvaluated) -> Criterion:
 
 
 def lowest_merit(best: float, criterion: Criterion, examples: int) -> float:
-    """Return the lowest merit that is not clearly worse than the merit ``best``, measured on so many examples.
+    """Return the lowest merit that is not clearly worse than the merit ``best``, measured on this many examples.
 
     A *merit* is a score with the sign that makes more better: a share as it is, a loss negated, and -inf if unknown.
     """

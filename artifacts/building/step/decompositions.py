@@ -262,7 +262,7 @@ def average_pool_backward(
 
 
 def _tiled_extents(positions: _Extents, kernel: _Extents) -> tuple[int, ...]:
-    """Return the height and width that so many windows cover if they lie side by side."""
+    """Return the height and width that this many windows cover if they lie side by side."""
     return tuple(count * size for count, size in zip(positions, kernel, strict=True))
 
 

@@ -99,7 +99,7 @@ def _with_class_token(
 
 
 def _resized(positions: Floats, grid: list[int]) -> Floats:
-    """Interpolate the position embeddings of a class token and a square of patches for so many rows and columns."""
+    """Interpolate the position embeddings of a class token and a square of patches for this many rows and columns."""
     side = math.isqrt(len(positions) - 1)
     maps = torch.from_numpy(positions[1:]).T.reshape(1, -1, side, side)
     resized = functional.interpolate(maps, grid, mode="bicubic", align_corners=False)

@@ -112,7 +112,7 @@ def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[in
 
 
 def _powers(count: int) -> NDArray[np.float64]:
-    """Return the matrix [points, count] that evaluates a polynomial with so many coefficients at the points.
+    """Return the matrix [points, count] that evaluates a polynomial with this many coefficients at the points.
 
     The last row is for infinity, where the value of a polynomial is defined as its leading coefficient.
     """

@@ -13,7 +13,7 @@ from nvflare.app_common.np.recipes.lr.fedavg import FedAvgLrRecipe
 from nvflare.recipe import SimEnv
 
 STEPS = 5
-"""The recipe cannot tell when it has converged. Newton's method needs at least so many steps for these rows."""
+"""The recipe cannot tell when it has converged. Newton's method needs at least this many steps for these rows."""
 
 
 def main() -> None:

@@ -123,7 +123,7 @@ export interface JudgedChange {
   readonly tone: Verdict | null;
 }
 
-/** Judge and word a change on so many examples: "+3.1", or "no clear change". */
+/** Judge and word a change on this many examples: "+3.1", or "no clear change". */
 export function judgedChange(metric: Metric, before: number, after: number, examples: number): JudgedChange {
   const tone = verdictOn(metric.spread, before, after, examples);
   if (tone === 'unclear') return { text: NO_CLEAR_CHANGE, tone };

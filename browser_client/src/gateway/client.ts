@@ -189,7 +189,7 @@ export class Client {
     this.#proceed();
   }
 
-  /** Hold at most so many tasks from now on. With 0, also abandon those that the client has. */
+  /** Hold at most this many tasks from now on. With 0, also abandon those that the client has. */
   limitTasks(count: number): void {
     if (count === this.#maxTasks) return;
     this.#maxTasks = count;

@@ -14,7 +14,7 @@ const stall = (): DOMException => new DOMException('the download stalled', 'Time
 
 export const isStall = (error: unknown): boolean => error instanceof DOMException && error.name === 'TimeoutError';
 
-/** Return the result of `work`, or throw a stall after so many milliseconds. The work itself goes on. */
+/** Return the result of `work`, or throw a stall after this many milliseconds. The work itself goes on. */
 export function within<T>(ms: number, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(stall()), ms);

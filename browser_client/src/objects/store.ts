@@ -7,7 +7,7 @@ import { isStall, within } from './stalls';
 
 /** Milliseconds without new bytes after which a download is aborted and resumed where it stopped. */
 const STALL_TIMEOUT_MS = 20_000;
-/** So many stalls without progress between them end a download. */
+/** This many stalls without progress between them end a download. */
 const MAX_STALLS = 2;
 
 export type ObjectErrorCode = 'object_missing' | 'object_corrupt' | 'object_unreachable';

@@ -69,7 +69,7 @@ function labelLinesOf(classes: readonly string[], tileRem: number): number {
 export const rowOf = ({ rows }: Layout, position: number): Row | undefined =>
   rows.find(({ first, count }) => position < first + count);
 
-/** Return the position so many lines below another, or above it for a negative number. It keeps the column. */
+/** Return the position this many lines below another, or above it for a negative number. It keeps the column. */
 export function linesAway(layout: Layout, position: number, lines: number): number {
   const filled = layout.rows.filter(({ count }) => count > 0);
   const from = rowOf(layout, position);

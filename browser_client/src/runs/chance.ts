@@ -12,7 +12,7 @@ export type Spread = 'share' | 'r2' | 'loss' | null;
 
 export const NO_CLEAR_CHANGE = 'no clear change';
 
-/** Return how far two scores on so many examples can differ by chance, or null if that is unknown. */
+/** Return how far two scores on this many examples can differ by chance, or null if that is unknown. */
 export function chanceMargin(spread: Spread, first: number, second: number, examples: number): number | null {
   if (spread === null || examples < 1) return null;
   const low = Math.min(first, second);

@@ -18,7 +18,7 @@ export function decidingCriterion({ base, best_by }: DataOf<'fedbus.model.evalua
   return base.mean_absolute_error === null ? shownCriterion(best_by) : 'loss';
 }
 
-/** Return the lowest merit that is not clearly worse than `best`, which was measured on so many examples. */
+/** Return the lowest merit that is not clearly worse than `best`, which was measured on this many examples. */
 export function lowestMerit(best: number, criterion: string, examples: number): number {
   // The merit is -Infinity if the score lacks the criterion. No model is worse than that.
   if (best === -Infinity) return best;

@@ -27,7 +27,7 @@ export class ClassSums {
   /** The upper triangle of the directions' Gram matrix, row by row. The server asks for it by a larger `size`. */
   readonly #gram: Float64Array;
 
-  /** Throws CheckError unless an update of `size` values fits a head with so many classes and inputs. */
+  /** Throws CheckError unless an update of `size` values fits a head with this many classes and inputs. */
   constructor(
     size: number,
     classes: number,

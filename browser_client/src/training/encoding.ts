@@ -19,7 +19,7 @@ const INFINITY_BITS = 0x7f800000;
 const SUM_SCALE = 2 ** 32;
 /** Sums below this magnitude fit into 64 bits. */
 const SUM_LIMIT = 2 ** 31;
-/** `topk:FRACTION`, or `topk:FRACTION/ROW` to rank whole rows of so many values. */
+/** `topk:FRACTION`, or `topk:FRACTION/ROW` to rank whole rows of this many values. */
 const TOP_K = /^topk:((?:0|1)(?:\.[0-9]{1,9})?)(?:\/([1-9][0-9]{0,4}))?$/;
 
 /** The client does not know the encoding that the task requests, or the update cannot be encoded. */

@@ -25,7 +25,7 @@ export interface Batch {
    * It is set only if they are the same in every round.
    */
   readonly recipe?: string;
-  /** A Vision Transformer may look at only one in so many patches of the generated examples, to save time. */
+  /** A Vision Transformer may look at only one in this many patches of the generated examples, to save time. */
   readonly thinning?: Thinning;
   /**
    * The number of examples to leave out of the reported count of trained examples. They are duplicates within the

@@ -233,7 +233,7 @@ def prepare_child() -> None:
 
 
 def set_cpu_timer(seconds: float) -> None:
-    """End this process after so much further processor time, even inside a library's machine code. 0 means never.
+    """End this process after this much further processor time, even inside a library's machine code. 0 means never.
 
     That also ends a busy orphan on macOS, where ``die_with_parent`` does nothing.
     """

@@ -32,7 +32,7 @@ _WEEKS = 52
 
 
 class Calendar(NamedTuple):
-    """Counts steps since a day. A step has so many `seconds`, or else a year has `per_year` steps."""
+    """Counts steps since a day. A step has this many `seconds`, or else a year has `per_year` steps."""
 
     origin: str = "1960-01-01"
     seconds: float = 0

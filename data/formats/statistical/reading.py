@@ -90,7 +90,7 @@ def _as_typed(numbers: Floats, restore: Callable[[float], float]) -> Floats:
 
 
 def _rounded(number: float, bits: int) -> float:
-    """Return the short decimal that agrees with a number in so many bits, or else the number itself."""
+    """Return the short decimal that agrees with a number in this many bits, or else the number itself."""
     digits = max(1, int((bits - 1) * math.log10(2)))
     short = float(f"{number:.{digits}g}")
     return short if math.isclose(short, number, rel_tol=2.0**-bits) else number

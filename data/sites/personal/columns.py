@@ -39,15 +39,15 @@ from fedbus.data.tables.useless_columns import has_sentences
 FEWEST_ROWS = 5
 """Rows with personal cells that make a column personal. Fewer are stray cells, which the rules for rare values hide."""
 _JUDGED_VALUES = 1_000
-"""Only so many of a column's values are judged, beginning with the most frequent."""
+"""Only this many of a column's values are judged, beginning with the most frequent."""
 _JUDGED_NUMBERS = 20_000
-"""Only so many long numbers are counted, because that needs sorting."""
+"""Only this many long numbers are counted, because that needs sorting."""
 _FEWEST_ALIKE = 4
 """Fewest different values that count as personal only because all look alike, such as single words or plain digits."""
 _FEWEST_UNKNOWN = 3
 """Fewest different full names that count by their form alone."""
 _FEWEST_EPONYMS = 3
-"""So many persons hardly all have the name of a disease or a pill."""
+"""It is unlikely that this many persons all have the name of a disease or a pill."""
 _LONGEST_ABBREVIATION = 3
 """Letters of a value such as "ICU", which counts as an ordinary word."""
 _LONGEST_ADDRESSES = 120

@@ -141,7 +141,7 @@ def how_to_repeat(
 ) -> str:
     """Return the command that repeats a run with its invited sites, from an untrained model. Or say why none can.
 
-    ``states`` has the sites' privacy budgets, which have to last for so many repeated ``studies``.
+    ``states`` has the sites' privacy budgets, which have to last for this many repeated ``studies``.
     """
     ancestry = run.ancestry(run.started.config.rounds)
     first, _ = ancestry[-1]

@@ -41,7 +41,7 @@ def join(
             min=1,
             max=MAX_SITES,
             metavar="SITES",
-            help="Trust up to so many sites to add that noise together, in secure aggregation with --helper.",
+            help="Trust up to this many sites to add that noise together, in secure aggregation with --helper.",
         ),
     ] = 1,
     held_out: Annotated[

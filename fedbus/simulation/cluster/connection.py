@@ -42,7 +42,7 @@ REPLY_S = 60.0
 LOOK_S = 0.5
 """Seconds between two checks for new and lost workers."""
 KEPT_PIECES = 6
-"""Pieces that stay in the memory of the cluster. A run has about so many bundles: data, model, code and labels."""
+"""Pieces that stay in the memory of the cluster. A run has about that many bundles: data, model, code and labels."""
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
 """Software that a worker must have in the same version. Other differences cause only a warning."""
 

@@ -35,7 +35,7 @@ MOST_USERS = 2_000
 _RESULT_BYTES = 4 * JOB_BYTES
 """Most bytes of single updates in the result of a job."""
 MODEL_BYTES_S = 4e6
-"""A job gets one more second of work for so many bytes of the model, to outweigh sending the model and the result."""
+"""A job gets one more second of work for this many bytes of the model, to outweigh sending the model and the result."""
 AHEAD = 4
 """Jobs for each slot whose results may wait in the caller's memory."""
 

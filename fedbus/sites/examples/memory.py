@@ -36,7 +36,7 @@ def memory_problem(what: object) -> SiteProblemError:
 
 
 def check_memory(data: Path, least_bytes: int) -> None:
-    """Raise SiteProblemError if so many further bytes are not free.
+    """Raise SiteProblemError if this many further bytes are not free.
 
     A container has no MemoryError: at its limit, the system ends the process without a word. And some code of pandas
     crashes if it gets no memory.

@@ -27,10 +27,10 @@ from fedbus.statistics.fits.step_sums import StepTotal
 from fedbus.statistics.fits.table_fit import TableFit
 
 _USUAL_COEFFICIENTS = 600
-"""A wide table gets fewer knots, so that it has at most so many coefficients. An update then has 1.5 MB."""
+"""A wide table gets fewer knots, so that it has at most this many coefficients. An update then has 1.5 MB."""
 _FEWEST_KNOTS = 2
 _SMOOTHING_STEPS = 5
-"""So many steps also tune the weights of the penalties. Later steps keep them, so that their objective is fixed."""
+"""Up to this many steps also tune the weights of the penalties. Later ones keep them, for a fixed objective."""
 _SMOOTHING_UPDATES = 20
 """How often the weights are updated in all these steps together. The server does that without asking the sites, but has
 to invert the Hessian each time."""

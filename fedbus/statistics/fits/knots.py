@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 from fedbus.statistics.fits.formula import Variable
 
 _POINTS_PER_SPREAD = 10
-"""The evenly spaced part of a grid has at least so many points in a standard deviation, and fewer than 25."""
+"""The evenly spaced part of a grid has at least this many points in a standard deviation, and fewer than 25."""
 _EVEN_POINTS = 90
 """The evenly spaced points on each side of the centre. They reach 3.6 standard deviations or more."""
 _MANTISSAS = ("1", "1.5", "2", "3", "5", "7")

@@ -30,7 +30,7 @@ NO_INFORMATION = 1e-6
 
 
 def are_intercepts(basis: Basis, size: int) -> NDArray[np.bool]:
-    """Return for each of so many coefficients whether it is the intercept of an output."""
+    """Return for each of this many coefficients whether it is the intercept of an output."""
     return np.asarray(np.arange(size) % basis.width == 0)
 
 

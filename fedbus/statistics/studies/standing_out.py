@@ -22,11 +22,11 @@ _ROUNDING = 1e-10
 _LAST_DIGITS = 1e-13
 """A smaller share of a number is lost in its last digits."""
 _SHARPER = 100
-"""A difference shows some rows if they outweigh the others so many times more than in its two numbers."""
+"""A difference shows some rows if they outweigh the others this many times more than in its two numbers."""
 _OTHERS_FOR_EACH = 10
 """With fewer other rows for each, some rows outweigh the rest by chance."""
 _SAMPLED_ROWS = 2_000
-"""So many rows show that two numbers are unrelated."""
+"""This many rows show that two numbers are unrelated."""
 
 
 class Apart(NamedTuple):

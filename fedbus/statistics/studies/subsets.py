@@ -119,7 +119,7 @@ class SharedSubsets:
         self.length = len(self._pairs[0])
 
     def differences(self, parts: Sequence[Part[Any] | None], rows: int, minimum: int) -> Floats:
-        """Return ``length`` counts for a site with so many rows. They are NaN for the parts that are None."""
+        """Return ``length`` counts for a site with this many rows. They are NaN for the parts that are None."""
         if not self.length:
             return np.zeros(0)
         masks = masks_of(self._analyses, parts, with_branches=self._plan.shares_conditions)

@@ -71,7 +71,7 @@ async def cache(gateway: Gateway, folder: Path) -> AsyncIterator[ClientObjects]:
 
 
 async def submitted(gateway: Gateway, count: int) -> list[UpdateSubmitted]:
-    """Wait for so many updates with one reader. Polling would reach the broker's limit of consumers."""
+    """Wait for this many updates with one reader. Polling would reach the broker's limit of consumers."""
     found: list[UpdateSubmitted] = []
     async with asyncio.timeout(20), gateway.bus.follow(events_of_type("update.submitted", gateway.run)) as items:
         async for item in items:

@@ -15,7 +15,7 @@ RANDOM = np.random.default_rng(0)
 
 
 def kind(header: str, cells: str | np.ndarray, rows: int = 25) -> Personal | None:
-    """Judge a column in which each cell has so many rows. Semicolons separate the cells of a text."""
+    """Judge a column in which each cell has this many rows. Semicolons separate the cells of a text."""
     column = np.array(cells.split(";"), object) if isinstance(cells, str) else cells
     return personal_kind(header, Contents(Table("made up", {header: np.tile(column, rows)}), Notation()))
 

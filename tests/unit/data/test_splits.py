@@ -225,7 +225,7 @@ def test_a_small_test_set_has_the_shares_of_all_classes(counts, expected, seed):
 @pytest.mark.parametrize("seed", range(10))
 @pytest.mark.parametrize("copies", [(2, 2), (2,) * 12, (7, 7, 6, 5, 5, 4), (13, 12)])
 def test_copies_stay_on_one_side_and_skew_no_class(copies, seed):
-    """Three classes have 40 examples each, and the last one has groups of so many copies."""
+    """Three classes have 40 examples each, and the last one has groups of this many copies."""
     labels = [label for label in "abc" for _ in range(40)]
     keys = [group for group, size in enumerate(copies) for _ in range(size)]
     groups = groups_of([*[None] * (120 - len(keys)), *keys])

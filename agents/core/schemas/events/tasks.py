@@ -112,7 +112,7 @@ class RoundPlanned(RoundPayload):
     without: Removal | None = optional(None, "only with class sums: earlier labels that the round takes out")
 
     def time_after(self, seconds: float) -> datetime:
-        """Return the time so many seconds after the round's opening."""
+        """Return the time this many seconds after the round's opening."""
         return self.deadline + timedelta(seconds=seconds - self.deadline_s)
 
     @property

@@ -244,7 +244,7 @@ class RunConfig(Frozen):
     )
     share_noise: int | None = setting(
         None,
-        "With secure aggregation, up to so many sites add its noise together.",
+        "With secure aggregation, up to this many sites add its noise together.",
         ge=1,
         le=MAX_SITES,
         default_text="as many as all sites with a budget have agreed to",

@@ -24,7 +24,7 @@ _LAST_RATE = 0.5
 
 
 def default_decay(rounds: int) -> float:
-    """Return the factor by which the learning rate shrinks after each round, in a run of so many rounds.
+    """Return the factor by which the learning rate shrinks after each round, in a run of this many rounds.
 
     With that of a short run, nothing would be learned after about 25 rounds.
     """
@@ -60,7 +60,7 @@ class AugmentationSpec(Frozen):
 class Steps(NamedTuple):
     """How a client turns a user's examples into training steps.
 
-    With a ``batch_size``, a step is a batch of so many examples, in an order drawn from the task's seed. Without one, a
+    With a ``batch_size``, a step has that many examples, in an order drawn from the task's seed. Without one, a
     step is a single image with ``augmentations`` augmented copies.
     """
 

@@ -20,7 +20,7 @@ function needsExponent(size: number): boolean {
   return size > 0 && (size < SMALLEST_PLAIN || size >= LARGEST_PLAIN);
 }
 
-/** Format a number with so many significant digits, but keep all digits before the point: "0.120", "18,608". */
+/** Format a number with this many significant digits, but keep all digits before the point: "0.120", "18,608". */
 export function numberText(value: number, digits = USUAL_DIGITS): string {
   if (value === 0) return '0';
   if (value === Infinity) return '∞';

@@ -24,7 +24,7 @@ const FINAL: readonly AnswerState['name'][] = ['counted', 'dropped', 'lost'];
 
 export class CountOnce implements Rule {
   readonly sendsClassSums = true;
-  /** The model stays open so long for another answer, because opening it takes longer than computing and sending. */
+  /** The model stays open this long for another answer, because opening it takes longer than computing and sending. */
   readonly lingerMs = 120_000;
   /** This rule limits the rounds of each answer, and never those of the whole browser. */
   readonly isSpent = false;

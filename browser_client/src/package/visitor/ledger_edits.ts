@@ -6,7 +6,7 @@ import type { Keepable } from '../worker/messages';
 import { stateOf } from './answer_state';
 import { type Entry, isUnsettled, keptIn, type Ledger, printOf, type SentUpdate, updatesWith } from './ledger';
 
-/** Settled updates without a kept example are remembered until the ledger has so many. */
+/** Settled updates without a kept example are remembered until the ledger has this many. */
 const MAX_UPDATES = 400;
 
 /** An update that is about to leave the browser. */

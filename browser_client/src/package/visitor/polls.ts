@@ -3,7 +3,7 @@ import { sleep } from '../../objects/requests';
 
 /** Milliseconds between two polls. */
 const POLL_MS = 2_000;
-/** After so many intervals without a change, polling slows down by this factor. */
+/** After this many intervals without a change, polling slows down by this factor. */
 const QUIET_POLLS = 5;
 
 export class Polls {

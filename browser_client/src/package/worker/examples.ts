@@ -19,7 +19,7 @@ import { type Text, Texts } from './texts';
 const MAX_EXAMPLES = 1_000_000;
 /** 1 GiB of converted examples in one call: 7,000 images of 224 × 224 pixels, or 350,000 of 32 × 32. */
 const MAX_BYTES = 2 ** 30;
-/** An error message quotes at most so many characters of a label, and so many classes. */
+/** An error message quotes at most this many characters of a label, and this many classes. */
 const QUOTED_CHARACTERS = 200;
 const QUOTED_CLASSES = 10;
 
@@ -65,7 +65,7 @@ export class Converter {
     return this.#texts.longOnes(examples as Text[], proceed);
   }
 
-  /** Throw InputError unless the model takes so many examples of this type. Each becomes `size` values. */
+  /** Throw InputError unless the model takes this many examples of this type. Each becomes `size` values. */
   #check(examples: readonly SentExample[], size: number): void {
     const input = inputOf(this.manifest);
     const count = examples.length;

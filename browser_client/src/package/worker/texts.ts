@@ -11,7 +11,7 @@ import { InputError } from './problems';
 export type Text = string | ArrayLike<number>;
 
 /**
- * A text is cut to so many characters for each token that the model takes, because encoding a whole book would take
+ * A text is cut to this many characters for each token that the model takes, because encoding a whole book would take
  * long. Real tokens are shorter, so enough of them remain.
  */
 const CHARACTERS_PER_TOKEN = 64;

@@ -12,7 +12,7 @@ export const MOST_POOLS = 40;
 export const STANDARD_ERRORS = 1.645;
 /** No change on fewer examples is clear. */
 export const FEWEST_EXAMPLES = 5;
-/** An axis spans at least so many margins of chance. */
+/** An axis spans at least this many margins of chance. */
 export const AXIS_MARGINS = 3;
 /** Ranges of accuracy in a histogram. */
 export const BINS = 10;

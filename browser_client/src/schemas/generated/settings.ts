@@ -22,7 +22,7 @@ export const SETTING_HELP = {
   params: 'Values for own code, which gets them as task.params.',
   skip_alone: 'Sites train no local-only baseline. That halves their work.',
   row_epsilon: 'Differential privacy for a linear or additive model: sites spend this ε of their budget for each row.',
-  share_noise: 'With secure aggregation, up to so many sites add its noise together.',
+  share_noise: 'With secure aggregation, up to this many sites add its noise together.',
   share_min_count: 'With secure aggregation, this minimum of rows applies to the total of an analysis plan or fit. It replaces the own minimum of each site that has agreed to that.',
   masked: 'Secure aggregation: the server gets only the sum of the updates. Short for --protect --noise 0 --min-users 3 with the largest --max-update-norm. Visitors need class sums for it, and are at least 10 in a sum.',
   'quorum.fraction': 'Fraction of a round\'s users whose updates close it. Below 1, the result depends on timing. A round also waits for every connected site.',
@@ -65,7 +65,7 @@ export const SETTING_HELP = {
   'protection.adaptive_clipping': 'Move the largest norm of an update towards the median norm, round by round (Andrew et al. 2021, arXiv 1905.03871).',
   'protection.helper_wait_s': 'Seconds that a closed round waits for its helpers before it fails.',
   'protection.force': 'Start the run even if its noise is too strong for the model to learn.',
-  'visitors.places': 'Learn from the visitors of a page, who keep their examples. Each round waits for so many. The run needs no data, and has no last round by default.',
+  'visitors.places': 'Learn from the visitors of a page, who keep their examples. Each round waits for this many. The run needs no data, and has no last round by default.',
   'visitors.per_address': 'Most visitors of a round at one network address. Raise it for a school or an office.',
 };
 /** The name of each setting in the form. */

@@ -25,7 +25,7 @@ export class Changes {
   }
 }
 
-/** Wait for so many milliseconds, or until the signal aborts. */
+/** Wait for this many milliseconds, or until the signal aborts. */
 export function pause(ms: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {

@@ -9,7 +9,7 @@ import { type Cause, UnreadableError } from './unreadable';
 const BITMAP = { colorSpaceConversion: 'none' } as const;
 /** A JPEG decoder can leave out the fine detail, and so divide the sides by at most this. */
 const MOST_JPEG_REDUCTION = 8;
-/** Up to so many pixels, a photo is not reduced early, and gets exactly the pixels of a Python site. */
+/** Up to this many pixels, a photo is not reduced early, and gets exactly the pixels of a Python site. */
 const EXACT_PIXELS = 2 ** 20;
 /** The longest side of a canvas in Safari on iOS. */
 const LONGEST_SIDE = 4096;

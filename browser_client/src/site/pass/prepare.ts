@@ -14,7 +14,7 @@ const SKETCH_SIDE = 32;
 /** The longest side. The page cannot open the file again later, so the thumbnail also serves as the enlarged photo. */
 const THUMBNAIL_SIDE = 512;
 const THUMBNAIL = { type: 'image/jpeg', quality: 0.8 };
-/** A photo is reduced early to at least so many times the model's side. The last step then hides how that was done. */
+/** A photo is reduced early to at least this multiple of the model's side. The last step then hides how it was done. */
 const MARGIN = 3;
 
 export interface Prepared {

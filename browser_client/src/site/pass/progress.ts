@@ -10,7 +10,7 @@ export interface Progress {
 
 /** The first photos also wait for the encoder to warm up. */
 const FEWEST_FOR_A_SPEED = 8;
-/** The estimate rests on so many of the latest photos, because a device slows down when it gets warm. */
+/** The estimate rests on this many of the latest photos, because a device slows down when it gets warm. */
 const MOST_FOR_A_SPEED = 200;
 
 export class Counter {

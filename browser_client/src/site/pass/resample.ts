@@ -29,7 +29,7 @@ const FILTERS: Readonly<Record<number, Filter>> = { 2: BILINEAR, 3: BICUBIC };
 
 export const filterOf = ({ resample }: Resizing): Filter | undefined => FILTERS[resample];
 
-/** Weights are integers with so many bits after the point. */
+/** Weights are integers with this many bits after the point. */
 const PRECISION = 22;
 const HALF = 2 ** (PRECISION - 1);
 

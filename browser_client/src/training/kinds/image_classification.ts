@@ -1,7 +1,7 @@
 /**
  * The task type for image classification. It turns a user's images into the model's standardised inputs, and into the
  * batches of an epoch. There are two ways to train. Without a `batch_size` in the spec, each step takes one image and
- * its augmented copies. With one, each step takes so many different images, without copies.
+ * its augmented copies. With one, each step takes this many different images, without copies.
  */
 import { CheckError } from '../../schemas/checks';
 import { FROM_IMAGES, SHORTCUTS } from '../../schemas/generated/constants';

@@ -16,7 +16,7 @@ export interface Stage {
   run(part: number): void;
 }
 
-/** A pass keeps one of so many patches of an image. */
+/** A pass keeps one of this many patches of an image. */
 export type Thinning = 1 | 2 | 4;
 
 /** For each thinning, whether it keeps the patch in a row and column. */
@@ -27,7 +27,7 @@ const KEEPS_PATCH: Record<Thinning, (row: number, column: number) => boolean> = 
   4: (row, column) => row % 2 === 0 && column % 2 === 0,
 };
 
-/** A forward pass over so many images. */
+/** A forward pass over this many images. */
 export interface Pass {
   readonly images: number;
   readonly thinning: Thinning;
@@ -281,7 +281,7 @@ export class Encoder {
     }
   }
 
-  /** Write so many `outputs` of a linear layer, from `start` on, for the rows in `scratch.quantized`. */
+  /** Write this many `outputs` of a linear layer, from `start` on, for the rows in `scratch.quantized`. */
   #writeLinear({ panels, blocks, bias }: Linear, start: number, outputs: number, count: number, to: Rows): void {
     const multiply = this.kernels[this.pass.products.integers];
     for (let column = start; column < start + outputs; column += PANEL) {

@@ -12,7 +12,7 @@ import { fromBase64 } from '../../schemas/bytes';
  */
 export const TILE = 4;
 export const PANEL = 16;
-/** Integer products quantize their inputs to 8 bits in blocks of so many values. Each block has its own scale. */
+/** Integer products quantize their inputs to 8 bits in blocks of this many values. Each block has its own scale. */
 export const BLOCK = 128;
 /**
  * Bytes of a block in a quantized row of activations: one for each value, and 16 for the scale and the initial values
@@ -87,7 +87,7 @@ export interface Kernels extends Record<Products['integers'], Integers>, Record<
    * each row's 1 / sum to the address `factors`, with which `scaleRows` does the division later.
    */
   exponentials(rows: number, count: number, width: number, used: number, scale: number, factors: number): void;
-  /** Apply GELU in place to so many bytes at the address `values`. */
+  /** Apply GELU in place to this many bytes at the address `values`. */
   gelu(values: number, bytes: number): void;
   /** Write the layer norm of one row. Its offsets follow the `gains` in memory. */
   normalize(from: number, width: number, gains: number, epsilon: number, to: number): void;

@@ -82,7 +82,7 @@ function sizesOf(manifest: Manifest) {
 }
 
 /**
- * Return the sizes and addresses for so many threads, and the `contents` of the file that belong at `weights.address`.
+ * Return the sizes and addresses for this many threads, and the file's `contents` that belong at `weights.address`.
  * `artifacts/encoders/panels.py` describes the file. Throws CheckError if it does not fit the manifest.
  */
 export function layOutMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number) {

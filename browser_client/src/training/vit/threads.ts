@@ -52,7 +52,7 @@ function work(stages: Iterable<Stage>, counters: Int32Array): void {
   }
 }
 
-/** Block until so many parts are done. Throws EngineError if the other threads make no progress. */
+/** Block until this many parts are done. Throws EngineError if the other threads make no progress. */
 function waitUntilDone(counters: Int32Array, parts: number): void {
   for (;;) {
     const done = Atomics.load(counters, DONE);

@@ -35,7 +35,7 @@ from fedbus.statistics.fits.shared_minimum.fit import shared_minimum_fit_of
 
 _REMEDY = "to take part, approve its small cells (fedbus site approve --small-cells)"
 _ROWS_FOR_PROGRESS = 1_000
-"""A large site scores a step on about so many rows. All held-out rows would take longer than the step itself."""
+"""A large site scores a step on about this many rows. All held-out rows would take longer than the step itself."""
 log = logging.getLogger(__name__)
 
 

@@ -30,9 +30,9 @@ _USUAL = 0.75
 """Share of the cells from which a value is the usual one."""
 _FEWEST_CELLS = 30
 _MINIMA_FOR_SHARES = 4
-"""Shares and sizes need so many times the minimum of cells. A quarter of them is then no small count."""
+"""Shares and sizes need this many times the minimum of cells. A quarter of them is then no small count."""
 _MINIMA_FOR_CONSTANT = 10
-"""With so many times the minimum, fewer other cells than the minimum leave a column nearly constant."""
+"""With this many times the minimum, fewer other cells than the minimum leave a column nearly constant."""
 _WIDEST_QUARTILES = 8
 """Largest ratio of the quartiles. The median of more skewed numbers varies too much between sites."""
 _CLEAR_ERRORS = 2.33

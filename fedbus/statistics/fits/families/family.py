@@ -64,7 +64,7 @@ class Family(ABC):
 
     Attributes:
         outcomes: the role of each outcome column, with any test for impossible values, which then do not fit.
-        role_of_events: the outcome that must be above 0 in ``--min-count`` rows. Classes always need so many each.
+        role_of_events: the outcome that must be above 0 in ``--min-count`` rows. Classes always need that many each.
         against_curves: None if the family has an additive model.
         against_noise: None only if ``noisy/`` has bounded sums for the family. It never calls ``derivatives``.
         task_type, criterion: which scores its runs have, and the one that displays show first.

@@ -42,7 +42,7 @@ class Derivatives:
 
 
 def packed_length(size: int) -> int:
-    """Return the length of ``Derivatives.packed`` for so many coefficients."""
+    """Return the length of ``Derivatives.packed`` for this many coefficients."""
     return 1 + size + size * (size + 1) // 2
 
 

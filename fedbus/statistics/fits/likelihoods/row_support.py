@@ -67,5 +67,5 @@ def effective_count(weights: Floats, squares: Floats) -> Floats:
 
 
 def fewest_rows(parameters: int, min_count: int) -> int:
-    """Return how many persons the sums for so many independent columns need."""
+    """Return how many persons the sums for this many independent columns need."""
     return max(2 * min_count, ROWS_PER_PARAMETER * parameters)

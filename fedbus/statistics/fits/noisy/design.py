@@ -53,7 +53,7 @@ _HIDDEN_OVERLAP = 0.1
 _CAUTION = 0.5
 """The intervals of a linear model lower each eigenvalue of the Hessian by this share of the noise's largest one."""
 _TOTAL_EFFECT = 1.8
-"""The prior of an additive model expects that all inputs together move the log-odds by about so much."""
+"""The prior of an additive model expects that all inputs together move the log-odds by about this much."""
 _WEAK_PRIOR = 2.5
 """The prior deviation of a linear coefficient, as in Gelman et al., A weakly informative default prior (2008)."""
 

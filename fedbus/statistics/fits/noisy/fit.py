@@ -200,7 +200,7 @@ def state_of(model: TableModel) -> NoisyState:
 
 
 def _coefficients(formula: Formula, knots: int) -> int:
-    """Return the most coefficients of an additive model with so many knots in a curve."""
+    """Return the most coefficients of an additive model with this many knots in a curve."""
     widths = [histograms.fixed_knots(variable) or knots for variable in formula.inputs]
     for_missing = len(formula.inputs)  # Each input can have a flag for missing values. The 1 below is the intercept.
     return formula.outputs * (1 + sum(widths) + for_missing)

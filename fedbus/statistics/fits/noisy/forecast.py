@@ -21,7 +21,7 @@ _WEIGHTS_LOSS = 1.1
 
 
 def widening(fit: NoisyFit, formula: Formula, rows: float) -> float:
-    """Return roughly the factor by which noise enlarges the errors of the effects, for so many training rows."""
+    """Return roughly the factor by which noise enlarges the errors of the effects, for this many training rows."""
     # Count the intercept, one effect for a number, and one for each category except two: the reference, and the
     # catch-all "other" that every categorical input has.
     effects = formula.outputs * (1 + sum(max(1, len(variable.levels) - 2) for variable in formula.inputs))
@@ -40,7 +40,7 @@ def exact_rows(fit: NoisyFit, formula: Formula, rows: float) -> float:
 
 
 def cost_in_words(fit: NoisyFit, formula: Formula, rows: float) -> str:
-    """Return a clause on what the noise will cost if all sites together have so many rows."""
+    """Return a clause on what the noise will cost if all sites together have this many rows."""
     fewest = fit.fewest_rows(formula) / (1 - HELD_OUT_SHARE)
     if rows < fewest:
         return f"{roughly(rows)} rows are too few for this noise, which needs about {roughly(fewest)}"

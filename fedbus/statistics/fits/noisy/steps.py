@@ -27,7 +27,7 @@ _DAMPING = 0.5
 _MOST_DAMPING = 3.0
 """The damping is at most this multiple of the Hessian's diagonal. More would stall features with little curvature."""
 _SETTLING_STEPS = 2
-"""So many steps after a Hessian weigh less in the average, because they may be far from the optimum."""
+"""This many steps after a Hessian weigh less in the average, because they may be far from the optimum."""
 _SMALLEST_DISPERSION = 1e-3
 """Keeps the penalty above 0 if noise makes the residuals look like 0."""
 

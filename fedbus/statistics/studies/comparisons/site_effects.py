@@ -62,7 +62,7 @@ class SiteEffectsState(Frozen):
 
 
 class _Exchange(ABC):
-    """How the estimates of so many sites reach the aggregator."""
+    """How the estimates of this many sites reach the aggregator."""
 
     releases: str
     fewest_sites: int

@@ -18,7 +18,7 @@ _SMALL = BaselineCell(rows=None, is_small=True)
 _HIDDEN = BaselineCell(rows=None)
 _PERCENT_DECIMALS = (1, 0)
 _STEPS_IN_DEVIATION = 3
-"""Rounding keeps at least so many steps in a standard deviation, so that a mean stays useful."""
+"""Rounding keeps at least this many steps in a standard deviation, so that a mean stays useful."""
 
 
 class BaselineCells:

@@ -46,7 +46,7 @@ class RegressionPart[State: Frozen](Part[State]):
 
 
 class ModelPart(RegressionPart[ModelState]):
-    """One site's ``rows`` in a model, in a study with so many ``sites``."""
+    """One site's ``rows`` in a model, in a study with this many ``sites``."""
 
     def __init__(self, rows: RegressionRows, layout_of: Callable[[Pooled], Layout], sites: int) -> None:
         super().__init__(rows)

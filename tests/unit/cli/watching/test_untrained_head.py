@@ -26,7 +26,7 @@ GUESSES = ("50.0%", "25.0%")
 
 
 def events_of(*agreeing: int, new_head: bool, true_classes: bool = False) -> Stream:
-    """Return a run whose models agree with a labeller on so many of 10 held-out photos."""
+    """Return a run whose models agree with a labeller on this many of 10 held-out photos."""
     case = Case(RunView(RUN))
     settings = config(rounds=len(agreeing), users=1).model_copy(update={"labelling": LabellingSpec(provider="openai")})
     case.add(run_started(settings).model_copy(update={"true_classes": true_classes, "new_head": new_head}))

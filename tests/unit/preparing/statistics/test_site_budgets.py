@@ -24,7 +24,7 @@ def bern_with(left: float | None) -> list[SiteState]:
 
 
 def settled(run: PreparedRun, left: float | None) -> RunConfig:
-    """Return the settings of a run if bern has so much of a budget left, and lyon has no budget."""
+    """Return the settings of a run if bern has this much of a budget left, and lyon has no budget."""
     return SiteBudgets(bern_with(left), []).settled(run, None)
 
 

@@ -81,7 +81,7 @@ class Site:
         self.last_message = message
 
     async def has_sent(self, *messages: object) -> None:
-        """Wait for so many messages: the state of each join, and the round of each evaluation."""
+        """Wait for this many messages: the state of each join, and the round of each evaluation."""
         await wait_for(lambda: len(self.sent) >= len(messages))
         assert self.sent == [*messages]
 

@@ -21,7 +21,7 @@ SUBSETS = SharedSubsets(ANALYSES)
 
 
 def differences(selected, refused=()):
-    """Return those of a site at which each analysis has the first so many rows."""
+    """Return those of a site at which each analysis has a given number of the first rows."""
     rows = np.arange(60)
     (frame,) = frames_of(
         [pd.DataFrame({name: rows < count for name, count in zip(NAMES, selected, strict=True)} | {"age": rows})]

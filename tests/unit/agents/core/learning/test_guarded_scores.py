@@ -22,7 +22,7 @@ MINIMUM = 10
 
 
 def outputs(counts, seed=0, scale=1.0, skill=1.0):
-    """Return logits and labels of so many examples in each class."""
+    """Return logits and labels of this many examples in each class."""
     random = np.random.default_rng(seed)
     labels = random.permutation(np.repeat(np.arange(len(counts)), counts))
     logits = scale * (skill * np.eye(len(counts))[labels] + random.normal(size=(len(labels), len(counts))))

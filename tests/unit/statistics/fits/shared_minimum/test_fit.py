@@ -17,7 +17,7 @@ NA = np.nan
 
 
 def patients(wards=(30, 40, 30, 0, 0), ages=None, costs=None):
-    """Return rows with so many of each ward, and then without one."""
+    """Return rows with this many of each ward, and then without one."""
     count = sum(wards)
     random = np.random.default_rng(0)
     ages = random.integers(30, 70, count) if ages is None else ages
