@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import pkgutil
+import re
 from pathlib import Path
 
 from tests.support.packages import PACKAGES
@@ -16,6 +17,14 @@ def test_every_package_is_on_the_map() -> None:
     folders = page.partition("## Where things go")[2].split("```")[1].split()
     assert len(PACKAGES) > 15
     assert [package for package in PACKAGES if f"{Path(package).name}/" not in folders] == []
+
+
+def test_the_pages_for_contributors_name_only_files_that_exist() -> None:
+    pages = [ROOT / "CONTRIBUTING.md", *(ROOT / "docs/project").rglob("*.md")]
+    tops = "|".join(("agents", "artifacts", "browser_client", "bus", "data", "docs", "fedbus", "generators", "tests"))
+    named = {path for page in pages for path in re.findall(rf"`((?:{tops})/[\w/.]+)`", page.read_text())}
+    assert "fedbus/cli/main.py" in named
+    assert {path for path in named if not (ROOT / path).exists()} == set()
 
 
 def test_no_package_has_more_than_a_quarter_of_the_python() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import logging
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,8 @@ OTHER_FILES = [*ROOT.glob("browser_client/src/**/*.ts*"), *ROOT.glob("fedbus/ser
 MENTION = re.compile(r'(?:"(?P<heading>[\w ]+)" in )?(?P<page>docs/[\w/-]+\.md)(?:#(?P<anchor>[\w-]+))?')
 MAX_MANUAL_BYTES = 1_050_000
 """Every site downloads the pages, in a wheel that is not compressed."""
+MAX_WORDS = 80_000
+"""Outside the reference, the tests and the licences of others. Pages beside the code count too."""
 
 
 def messages_of(module: Path) -> list[str]:
@@ -59,6 +62,14 @@ def test_messages_name_pages_in_the_form_of_a_pointer() -> None:
 
 def test_the_manual_is_small() -> None:
     assert sum(file.stat().st_size for file in manual_pages().values()) <= MAX_MANUAL_BYTES
+
+
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="git lists the pages")
+def test_all_pages_together_are_short() -> None:
+    pages = ("*.md", ":!docs/reference", ":!tests", ":!*/THIRD_PARTY_LICENSES.md")
+    names = subprocess.check_output(["git", "ls-files", *pages], cwd=ROOT, text=True).splitlines()
+    assert "README.md" in names
+    assert sum(len((ROOT / name).read_text().split()) for name in names) <= MAX_WORDS
 
 
 @pytest.fixture
