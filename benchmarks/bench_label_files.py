@@ -38,8 +38,8 @@ except FedbusError as error:
 """What a run with a labeller does with the lists in its folder."""
 UPLOAD = """
 from pathlib import Path
-from fedbus.dashboard.data_jobs import JobRequest
-from fedbus.dashboard.data_worker import prepare
+from fedbus.dashboard.uploads.jobs import JobRequest
+from fedbus.dashboard.uploads.prepare_worker import prepare
 prepare(JobRequest(folder=Path.cwd(), name="upload", options={}), lambda *report, **details: None)
 print("prepared")
 """

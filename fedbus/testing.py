@@ -50,10 +50,10 @@ from fedbus.own_agents.agent import OwnAgent, feed_recording
 from fedbus.own_agents.errors import AgentFunctionError
 from fedbus.preparing.checks.run_data import user_name
 from fedbus.requests.sources import RunSources
-from fedbus.simulation.custom_training import TrainUser
-from fedbus.simulation.device_faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
-from fedbus.simulation.devices_by_name import open_fleet
-from fedbus.simulation.fleet import Device, Fleet
+from fedbus.simulation.fleets.by_name import open_fleet
+from fedbus.simulation.fleets.faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
+from fedbus.simulation.fleets.fleet import Device, Fleet
+from fedbus.simulation.learners.with_function import TrainUser
 from fedbus.simulation.run import AGENTS, Agent, Restart
 from fedbus.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.simulation.simulate import simulate as simulate_run

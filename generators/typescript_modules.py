@@ -72,17 +72,17 @@ from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.recording.migration import FORMAT
 from fedbus.bus.schemas.tokens import Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
-from fedbus.dashboard.data_folder import ID, Entry
-from fedbus.dashboard.data_jobs import JobStatus
-from fedbus.dashboard.form_advice import FIELD_CHOICES, FIELD_LABELS
-from fedbus.dashboard.settings_form import Field
+from fedbus.dashboard.forms.advice import FIELD_CHOICES, FIELD_LABELS
+from fedbus.dashboard.forms.new_run import Field
+from fedbus.dashboard.uploads.folder import ID, Entry
+from fedbus.dashboard.uploads.jobs import JobStatus
 from fedbus.data.image_format import Resizing
 from fedbus.data.tables.columns import NOT_WANTED
 from fedbus.data.tables.marks import MISSING_MARKS, NO, NONE, YES
 from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.tables.schema import FamilyName
 from fedbus.data.tokens import BYTES, PADDING
-from fedbus.experiments.state_file import SweepState
+from fedbus.experiments.sweeps.state_file import SweepState
 from fedbus.labels import messages as review
 from fedbus.lesson import messages as lesson
 from fedbus.preparing.datasets.summary import SMALL_MODEL, DataSummary

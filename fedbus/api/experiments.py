@@ -21,22 +21,22 @@ from fedbus.api.run_failure import RunFailedError
 from fedbus.api.run_settings import Settings, log_doubts, prepared_run, request_of, warn_of
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.wording import number_of
-from fedbus.experiments import comparison as comparisons
+from fedbus.experiments.comparisons import comparison as comparisons
+from fedbus.experiments.comparisons.sides import RUNS, are_only_fits
 from fedbus.experiments.cross_validation import DEFAULT_FOLDS, make_folds, runs_of
-from fedbus.experiments.execution import simulate_runs
 from fedbus.experiments.experiment_run import ExperimentRun, Speed
+from fedbus.experiments.figures.plotted import Plotted, of_sweep
 from fedbus.experiments.fold_results import FoldResults
-from fedbus.experiments.measures import FINAL, Metrics, measures_of
-from fedbus.experiments.plotted import Plotted, of_sweep
-from fedbus.experiments.recordings import RunRecordings
-from fedbus.experiments.result_files import write_tables
-from fedbus.experiments.results import SweepResults
-from fedbus.experiments.results_text import text_table
-from fedbus.experiments.run_notices import findings_of, notices_of
-from fedbus.experiments.run_progress import ExperimentProgress, RunDone
-from fedbus.experiments.shown import choose_measure
-from fedbus.experiments.sides import RUNS, are_only_fits
-from fedbus.experiments.sweep_file import read_sweep_file, sweep_of, with_changes
+from fedbus.experiments.running.execution import simulate_runs
+from fedbus.experiments.running.notices import findings_of, notices_of
+from fedbus.experiments.running.progress import ExperimentProgress, RunDone
+from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.experiments.scores.measures import FINAL, Metrics, measures_of
+from fedbus.experiments.scores.shown import choose_measure
+from fedbus.experiments.sweeps.result_files import write_tables
+from fedbus.experiments.sweeps.results import SweepResults
+from fedbus.experiments.sweeps.results_text import text_table
+from fedbus.experiments.sweeps.sweep_file import read_sweep_file, sweep_of, with_changes
 from fedbus.preparing.listener import PreparationListener
 from fedbus.preparing.preparer import RunPreparer
 from fedbus.result_tables.text import as_html, as_latex, as_markdown
@@ -82,7 +82,7 @@ class _Experiment:
             FedbusError: The runs lack the metric, or the figure would have too many curves or panels.
         """
         # Imported here, because matplotlib loads slowly.
-        from fedbus.experiments.figure import draw
+        from fedbus.experiments.figures.figure import draw
 
         return draw(self._plotted, path, metric=metric, x=x, only=only)
 

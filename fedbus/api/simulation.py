@@ -27,8 +27,8 @@ from fedbus.requests.resolving import PreparedRun
 from fedbus.requests.sources import SiteSources
 from fedbus.runs.models import find_models
 from fedbus.runs.stored_doubts import find_doubts
-from fedbus.simulation.custom_training import TrainUser
-from fedbus.simulation.fleet import Fleet
+from fedbus.simulation.fleets.fleet import Fleet
+from fedbus.simulation.learners.with_function import TrainUser
 from fedbus.simulation.simulate import SimulationOptions
 from fedbus.simulation.simulate import simulate as simulate_run
 from fedbus.sites.rehearsal import rehearse, summaries_of

@@ -13,24 +13,24 @@ from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import aborted_with_token
 from fedbus.agents.runtime.request_body import Handler, reporting_errors
-from fedbus.dashboard.built_runs import BuiltRuns
-from fedbus.dashboard.data_control import DataControl
-from fedbus.dashboard.data_folder import DataUnknownError
-from fedbus.dashboard.downloads import Downloads, FileName
-from fedbus.dashboard.embedding import Embedding
-from fedbus.dashboard.invitations import Invitations
-from fedbus.dashboard.owner_links import OwnerLinks
-from fedbus.dashboard.privacy_audits import PrivacyAudits
-from fedbus.dashboard.research import Research
-from fedbus.dashboard.run_control import RunControl
-from fedbus.dashboard.run_deletion import RunDeletion
-from fedbus.dashboard.run_labels import RunLabels
-from fedbus.dashboard.run_photos import RunPhotos
+from fedbus.dashboard.control.built_runs import BuiltRuns
+from fedbus.dashboard.control.deletion import RunDeletion
+from fedbus.dashboard.control.embedding import Embedding
+from fedbus.dashboard.control.invitations import Invitations
+from fedbus.dashboard.control.own_data import DataControl
+from fedbus.dashboard.control.owner_links import OwnerLinks
+from fedbus.dashboard.control.research import Research
+from fedbus.dashboard.control.runs import RunControl
+from fedbus.dashboard.control.undo import Undo
+from fedbus.dashboard.forms.visitors import VisitorForm
+from fedbus.dashboard.results.downloads import Downloads, FileName
+from fedbus.dashboard.results.labels import RunLabels
+from fedbus.dashboard.results.photos import RunPhotos
+from fedbus.dashboard.results.privacy_audits import PrivacyAudits
 from fedbus.dashboard.run_truth import serve_truth
 from fedbus.dashboard.site_runs import SiteRuns
 from fedbus.dashboard.status import StatusPaths
-from fedbus.dashboard.undo import Undo
-from fedbus.dashboard.visitor_form import VisitorForm
+from fedbus.dashboard.uploads.folder import DataUnknownError
 from fedbus.runs.lookup import RunUnknownError
 from fedbus.status.diagnosis import diagnosing
 

@@ -9,11 +9,11 @@ from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.coordinator.site_lookup import invited_names
-from fedbus.dashboard.built_runs import BuiltRuns
-from fedbus.dashboard.data_jobs import DataJobs
-from fedbus.dashboard.owner_links import NOT_STORED, OwnerLinks
-from fedbus.dashboard.run_control import RunControl
-from fedbus.dashboard.site_form import SiteForm
+from fedbus.dashboard.control.built_runs import BuiltRuns
+from fedbus.dashboard.control.owner_links import NOT_STORED, OwnerLinks
+from fedbus.dashboard.control.runs import RunControl
+from fedbus.dashboard.forms.sites import SiteForm
+from fedbus.dashboard.uploads.jobs import DataJobs
 
 
 class SiteRuns(BuiltRuns[SiteForm]):

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
-from fedbus.dashboard.data_jobs import JobStatus
+from fedbus.dashboard.uploads.jobs import JobStatus
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.wording import Progress
 from fedbus.preparing.listener import PreparationListener

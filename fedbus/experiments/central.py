@@ -31,7 +31,7 @@ from fedbus.requests.parsing import RunFileError
 from fedbus.requests.sources import objects_of
 from fedbus.simulation.arrivals import InOrder
 from fedbus.simulation.copied_sources import CopiedSources
-from fedbus.simulation.labelled_rows import grouped_rows, pooled_examples
+from fedbus.simulation.learners.labelled_rows import grouped_rows, pooled_examples
 from fedbus.simulation.simulate import SimulatedBus, SimulationOptions, simulate, start_and_label
 
 _FEDERATED_SETTINGS: dict[str, Any] = {

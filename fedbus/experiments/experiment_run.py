@@ -31,8 +31,8 @@ from fedbus.preparing.preparer import RunPreparer
 from fedbus.requests.parsing import RunFileError
 from fedbus.requests.request import RunRequest
 from fedbus.requests.sources import RunSources
-from fedbus.simulation.devices_by_name import with_files
 from fedbus.simulation.engine_choice import torch_device
+from fedbus.simulation.fleets.by_name import with_files
 
 DEVICES = "devices"
 """A setting of experiments that a run file does not have, like those of ``Speed``: ``fedbus simulate --devices``."""

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from fedbus.bus.process.file_locks import try_lock, unlock_byte
 from fedbus.experiments.experiment_run import ExperimentRun
-from fedbus.experiments.recordings import DIGITS
+from fedbus.experiments.running.recordings import DIGITS
 
 CLAIMS = ".claims"
 

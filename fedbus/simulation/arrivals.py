@@ -11,7 +11,7 @@ from itertools import repeat
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UploadTimings
 from fedbus.simulation.executors import Executor
-from fedbus.simulation.fleet import Fleet
+from fedbus.simulation.fleets.fleet import Fleet
 from fedbus.simulation.round_data import RoundInputs, TrainedUpdate
 
 CLIENT = "simulation"

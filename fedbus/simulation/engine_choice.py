@@ -11,7 +11,7 @@ import re
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import import_package
-from fedbus.simulation.devices import FLEETS
+from fedbus.simulation.fleets.drawn import FLEETS
 
 ENGINES = ("onnxruntime", "torch")
 _DEVICE = re.compile(r"cpu|mps|cuda(:(0|[1-9][0-9]?))?")

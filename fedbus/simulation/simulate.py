@@ -40,23 +40,23 @@ from fedbus.simulation.arrivals import Arrivals, InOrder, VirtualTime
 from fedbus.simulation.cluster.bundles import Bundles
 from fedbus.simulation.cluster.connection import connect
 from fedbus.simulation.cluster.executor import ClusterExecutor
-from fedbus.simulation.code_learner import SimulatedCodeLearner
 from fedbus.simulation.copied_sources import CopiedSources
-from fedbus.simulation.custom_training import CustomLearner, TrainUser
 from fedbus.simulation.dataless_users import start_population
-from fedbus.simulation.devices import SimulatedFleet
-from fedbus.simulation.devices_by_name import open_fleet, with_files
 from fedbus.simulation.engine_choice import named_device, torch_device
 from fedbus.simulation.executors import ScoringExecutor
-from fedbus.simulation.fit_learner import SimulatedContributors
-from fedbus.simulation.fleet import Fleet
+from fedbus.simulation.fleets.by_name import open_fleet, with_files
+from fedbus.simulation.fleets.drawn import SimulatedFleet
+from fedbus.simulation.fleets.fleet import Fleet
 from fedbus.simulation.held_out_evaluations import HeldOutEvaluations
-from fedbus.simulation.labelled_rows import GroupedRows, grouped_rows
-from fedbus.simulation.learner import EngineLearner, RunData, SimulatedLearner
-from fedbus.simulation.many_users_learner import ManyUsersLearner
+from fedbus.simulation.learners.fits import SimulatedContributors
+from fedbus.simulation.learners.labelled_rows import GroupedRows, grouped_rows
+from fedbus.simulation.learners.learner import EngineLearner, RunData, SimulatedLearner
+from fedbus.simulation.learners.many_users import ManyUsersLearner
+from fedbus.simulation.learners.with_code import SimulatedCodeLearner
+from fedbus.simulation.learners.with_function import CustomLearner, TrainUser
 from fedbus.simulation.run import Restart, SimulatedRun
 from fedbus.simulation.time_shares import TimeShares
-from fedbus.simulation.workers import Elastic
+from fedbus.simulation.workers.elastic import Elastic
 from fedbus.starting.begin import begin_run
 
 PHONES = "phones,dropout=0"
@@ -215,7 +215,7 @@ def _learner(
     # Open the processor in this process. The engine can be None, because a device implies torch.
     if opened := torch_device(None, device):
         # Imported here, because torch is optional and loads slowly.
-        from fedbus.simulation.torch_learner import TorchLearner
+        from fedbus.simulation.learners.with_torch import TorchLearner
 
         return TorchLearner(data, opened)
     return ManyUsersLearner(data) if together else EngineLearner(data)

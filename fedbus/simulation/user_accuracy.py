@@ -51,9 +51,9 @@ from fedbus.runs.views.run import RunView
 from fedbus.runs.views.user_results import LabelledUsers, NoUserResultsError, labelled_users, results_of, user_results
 from fedbus.runs.views.user_statistics import UserResults
 from fedbus.simulation.copied_sources import copy_sources
-from fedbus.simulation.learner import EngineLearner, RunData
+from fedbus.simulation.learners.learner import EngineLearner, RunData
 from fedbus.simulation.round_data import RoundInputs, TrainedUpdate, Vector, failed_update
-from fedbus.simulation.workers import Elastic
+from fedbus.simulation.workers.elastic import Elastic
 
 _SHARED_METHODS = {"proximal": 0.0, "personal": (), "ditto": 0.0, "has_control": False, "control": None}
 """Values that switch off FedProx, personal layers, Ditto and SCAFFOLD, which make no sense for a user alone."""

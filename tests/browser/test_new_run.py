@@ -10,7 +10,7 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted
-from fedbus.dashboard.visitor_form import ENCODERS
+from fedbus.dashboard.forms.visitors import ENCODERS
 from tests.browser.any_page import foreign_site
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import whole_system

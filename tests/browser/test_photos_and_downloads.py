@@ -21,7 +21,8 @@ from playwright.async_api import Browser, Page, expect
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.dashboard import downloads, run_photos
+from fedbus.dashboard.results import downloads
+from fedbus.dashboard.results import photos as run_photos
 from fedbus.starting.begin import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import TOKEN, whole_system

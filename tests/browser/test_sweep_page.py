@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from playwright.async_api import Browser, expect
 
-from fedbus.experiments import dashboard
-from fedbus.experiments.state_file import STATE, EntryState, RunState, SweepState
+from fedbus.experiments.sweeps import dashboard
+from fedbus.experiments.sweeps.state_file import STATE, EntryState, RunState, SweepState
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.browser.test_dashboard import low_controls
 from tests.support.builders import RUN

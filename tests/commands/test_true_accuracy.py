@@ -16,7 +16,7 @@ from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.gateway.transport.access import GRANT
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.cli.shared.run_source import opened_run
-from fedbus.dashboard.run_photos import RunPhotos
+from fedbus.dashboard.results.photos import RunPhotos
 from fedbus.data.dataset import load_dataset
 from fedbus.runs.lookup import RECORDING
 from fedbus.runs.photos import read_photos

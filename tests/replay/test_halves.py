@@ -18,8 +18,8 @@ from fedbus.agents.runtime import pooling
 from fedbus.bus.process.blocking import run_to_end
 from fedbus.bus.recording.files import RecordingContent, load_recording, record
 from fedbus.coordinator.common_schema import merged_schema
-from fedbus.experiments.measures import BEST, RunMeasure
-from fedbus.experiments.scores import read_scores
+from fedbus.experiments.scores.measures import BEST, RunMeasure
+from fedbus.experiments.scores.reading import read_scores
 from fedbus.replays.replay import replay_run
 from fedbus.replays.scoring import recorded_held_out
 from fedbus.runs.views.run import RunView

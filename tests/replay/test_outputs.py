@@ -23,10 +23,10 @@ from fedbus.cli.main import app
 from fedbus.cli.shared.console import console
 from fedbus.cli.watching.event_lines import detailed_line
 from fedbus.cli.watching.watch_view import RunPicture
-from fedbus.experiments.result_files import write_tables
-from fedbus.experiments.results import SweepResults
-from fedbus.experiments.scores import read_scores
-from fedbus.experiments.sweep_file import sweep_of
+from fedbus.experiments.scores.reading import read_scores
+from fedbus.experiments.sweeps.result_files import write_tables
+from fedbus.experiments.sweeps.results import SweepResults
+from fedbus.experiments.sweeps.sweep_file import sweep_of
 from fedbus.reports.exports.tracked_settings import settings
 from fedbus.reports.exports.tracked_values import round_metrics
 from fedbus.reports.tables import TABLES, round_rows, table_of

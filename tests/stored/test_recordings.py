@@ -8,7 +8,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.experiments.scores import read_scores
+from fedbus.experiments.scores.reading import read_scores
 from tests.stored.replaying import replayed_to_its_bits
 from tests.stored.unpacking import unpack_sample
 

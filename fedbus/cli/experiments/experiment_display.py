@@ -18,11 +18,11 @@ from fedbus.cli.shared.run_options import print_notices
 from fedbus.cli.shared.terminal_layout import is_plain
 from fedbus.cli.shared.terminal_text import bar, clock
 from fedbus.data.wording import number_of
-from fedbus.experiments.execution import simulate_runs
 from fedbus.experiments.experiment_run import ExperimentRun
-from fedbus.experiments.recordings import RunRecordings
-from fedbus.experiments.run_notices import findings_of, notices_of
-from fedbus.experiments.run_progress import ExperimentProgress, RunDone, RunElsewhere, RunProgress
+from fedbus.experiments.running.execution import simulate_runs
+from fedbus.experiments.running.notices import findings_of, notices_of
+from fedbus.experiments.running.progress import ExperimentProgress, RunDone, RunElsewhere, RunProgress
+from fedbus.experiments.running.recordings import RunRecordings
 
 BAR_WIDTH = 24
 """Characters of the progress bar."""

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from fedbus.bus.errors import FedbusError
-from fedbus.experiments.measures import FORMS, measures_of
+from fedbus.experiments.scores.measures import FORMS, measures_of
 
 
 def _checked_names(names: list[str] | None) -> list[str] | None:

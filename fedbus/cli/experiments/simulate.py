@@ -52,8 +52,8 @@ from fedbus.runs.models import RoundChoice
 from fedbus.runs.views.user_results import NoUserResultsError
 from fedbus.runs.views.user_statistics import UserResults
 from fedbus.simulation.copied_sources import CopiedSources, copy_sources
-from fedbus.simulation.devices import FLEETS
 from fedbus.simulation.engine_choice import named_device, torch_device
+from fedbus.simulation.fleets.drawn import FLEETS
 from fedbus.simulation.simulate import SimulatedBus, SimulationOptions, reason_for_predictions, simulate
 from fedbus.simulation.user_accuracy import measure_users
 from fedbus.starting.begin import new_run_name

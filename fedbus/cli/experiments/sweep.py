@@ -20,19 +20,19 @@ from fedbus.cli.shared.run_options import print_notices
 from fedbus.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.cli.shared.terminal_listener import TerminalListener
 from fedbus.data.wording import number_of
+from fedbus.experiments.comparisons.sides import RUNS
 from fedbus.experiments.experiment_run import Speed
-from fedbus.experiments.measures import RunMeasure
-from fedbus.experiments.plotted import sweep_folder
-from fedbus.experiments.recordings import RunRecordings
-from fedbus.experiments.result_files import check_tables, write_tables
-from fedbus.experiments.results import SweepResults
-from fedbus.experiments.results_text import text_table
-from fedbus.experiments.run_notices import notices_of
-from fedbus.experiments.shown import choose_measure
-from fedbus.experiments.sides import RUNS
-from fedbus.experiments.state_file import StateWriter
-from fedbus.experiments.sweep_file import read_sweep_file
-from fedbus.experiments.sweep_grid import SweepGrid
+from fedbus.experiments.figures.plotted import sweep_folder
+from fedbus.experiments.running.notices import notices_of
+from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.experiments.scores.measures import RunMeasure
+from fedbus.experiments.scores.shown import choose_measure
+from fedbus.experiments.sweeps.grid import SweepGrid
+from fedbus.experiments.sweeps.result_files import check_tables, write_tables
+from fedbus.experiments.sweeps.results import SweepResults
+from fedbus.experiments.sweeps.results_text import text_table
+from fedbus.experiments.sweeps.state_file import StateWriter
+from fedbus.experiments.sweeps.sweep_file import read_sweep_file
 from fedbus.preparing.preparer import RunPreparer
 
 
@@ -81,7 +81,7 @@ def sweep(
         check_tables(folder)
         if dashboard:
             # Imported here, because a web server loads slowly.
-            from fedbus.experiments.dashboard import dashboard_of
+            from fedbus.experiments.sweeps.dashboard import dashboard_of
 
             errors.print(f"dashboard: {stack.enter_context(dashboard_of(folder))}", soft_wrap=True)
         code = _simulate(grid, folder, recordings, measure, workers, cluster)

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from fedbus.cli.shared.console import console
-from fedbus.experiments.plotted import read_plotted
+from fedbus.experiments.figures.plotted import read_plotted
 
 
 def plot(
@@ -37,7 +37,7 @@ def plot(
 ) -> None:
     """Draw curves with bands over the seeds, or bars for the users, as a figure for print. Simulate nothing."""
     # Imported here, because matplotlib loads slowly.
-    from fedbus.experiments.figure import FIGURES, draw, format_of
+    from fedbus.experiments.figures.figure import FIGURES, draw, format_of
 
     # This rejects an unknown file ending before the recordings are read.
     format_of(out)

@@ -20,8 +20,8 @@ from fedbus.bus.process.digests import cached_sha256_of
 from fedbus.bus.process.folder_listing import files_below
 from fedbus.own_code.simulated import OwnCode
 from fedbus.requests.sources import RunSources
-from fedbus.simulation.learner import RunData
-from fedbus.simulation.pickling import copy_of
+from fedbus.simulation.learners.learner import RunData
+from fedbus.simulation.workers.pickling import copy_of
 
 MAX_BYTES = 16 * 10**9
 """Largest dataset or model."""

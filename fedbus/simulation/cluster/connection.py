@@ -30,7 +30,7 @@ from fedbus.bus.process.blocking import run_to_end
 from fedbus.bus.process.installation import import_package
 from fedbus.simulation.cluster import worker as remote
 from fedbus.simulation.cluster.bundles import Bundles, ClusterError
-from fedbus.simulation.processes import WorkerFailedError
+from fedbus.simulation.workers.processes import WorkerFailedError
 
 log = logging.getLogger(__name__)
 TRIES = 3

@@ -22,11 +22,11 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.simulation.cluster.bundles import Bundles, pickled
 from fedbus.simulation.cluster.connection import Cluster
-from fedbus.simulation.learner import SimulatedLearner
-from fedbus.simulation.partial_sums import train_and_sum
+from fedbus.simulation.learners.learner import SimulatedLearner
 from fedbus.simulation.round_data import RoundEnd, RoundInputs, Scores, TrainedUpdate
 from fedbus.simulation.time_shares import CpuSeconds, TimeShares
-from fedbus.simulation.worker_pool import JOB_BYTES, shrinking_parts
+from fedbus.simulation.workers.partial_sums import train_and_sum
+from fedbus.simulation.workers.pool import JOB_BYTES, shrinking_parts
 
 SHORTEST_S = 0.5
 """Fewest seconds of work in a job, so that sending it is worth the time."""

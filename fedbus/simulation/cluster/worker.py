@@ -31,7 +31,7 @@ from typing import Any
 
 from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.private import private_folder
-from fedbus.simulation.processes import FreshProcess, Mailbox, messages_of, outcome_of
+from fedbus.simulation.workers.processes import FreshProcess, Mailbox, messages_of, outcome_of
 
 TOPIC = "fedbus"
 """The topic of Dask's events with the progress of jobs."""

@@ -26,7 +26,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.coordinator.deletion.removal import delete_run
-from fedbus.dashboard.data_folder import DataFolder, UploadsUnavailableError
+from fedbus.dashboard.uploads.folder import DataFolder, UploadsUnavailableError
 from fedbus.data.dataset import load_dataset
 from tests.broker.gateway.conftest import JOIN, Gateway, granted, reading, serving
 from tests.conftest import wait_for

@@ -11,8 +11,8 @@ import pytest
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.schemas.audit import MAX_PERSON
 from fedbus.bus.schemas.tokens import id_of
-from fedbus.dashboard.data_jobs import DataJobs, JobRequest
-from fedbus.dashboard.site_form import MAX_ASKER
+from fedbus.dashboard.forms.sites import MAX_ASKER
+from fedbus.dashboard.uploads.jobs import DataJobs, JobRequest
 from tests.broker.gateway.conftest import Gateway
 from tests.broker.gateway.test_run_control import gateway as gateway
 from tests.broker.gateway.test_run_control import page as page

@@ -31,7 +31,7 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import payloads
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.dashboard import downloads
+from fedbus.dashboard.results import downloads
 from fedbus.dashboard.routes import with_dashboard
 from generators.gateway_routes import routes
 from tests.broker.gateway.conftest import DEADLINE_S, JOIN, Talk, feed, readiness

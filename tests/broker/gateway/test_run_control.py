@@ -26,9 +26,9 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.tokens import operators_token
-from fedbus.dashboard.invitations import reachable
+from fedbus.dashboard.control.invitations import reachable
+from fedbus.dashboard.forms.new_run import as_command, fields, read_form
 from fedbus.dashboard.routes import with_dashboard
-from fedbus.dashboard.settings_form import as_command, fields, read_form
 from tests.broker.gateway.conftest import JOIN, METRICS, Gateway, granted, reading, serving, talking, update
 from tests.conftest import wait_for
 from tests.support.builders import RUN, config, run_started

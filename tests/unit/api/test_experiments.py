@@ -11,7 +11,7 @@ import pytest
 import fedbus
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.experiments.experiment_run import ExperimentRun
-from fedbus.experiments.run_progress import ExperimentProgress
+from fedbus.experiments.running.progress import ExperimentProgress
 from tests.support.small_data import few_held_out
 from tests.unit.experiments.made_up import scores
 

@@ -9,7 +9,7 @@ from PIL import Image
 
 import fedbus
 from fedbus.agents.core.learning.scores import halves_of
-from fedbus.dashboard.settings_form import LabelledSources, fields
+from fedbus.dashboard.forms.new_run import LabelledSources, fields
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_groups import Related, groups_of
 from fedbus.data.preparing.options import Preparation

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import fedbus
-from fedbus.experiments.sweep_file import SWEEP_KEYS
+from fedbus.experiments.sweeps.sweep_file import SWEEP_KEYS
 from fedbus.settings import CompareSettings, SweepSettings
 
 ROOT = Path(__file__).parents[3]

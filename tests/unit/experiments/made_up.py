@@ -10,9 +10,9 @@ from typing import Any
 import numpy as np
 
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.experiments.results import SweepResults
-from fedbus.experiments.run_scores import RunScores
-from fedbus.experiments.sweep_file import sweep_of
+from fedbus.experiments.scores.run_scores import RunScores
+from fedbus.experiments.sweeps.results import SweepResults
+from fedbus.experiments.sweeps.sweep_file import sweep_of
 
 
 def scores(

@@ -14,11 +14,11 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.data.user_dataset import decode_examples
 from fedbus.experiments import central
 from fedbus.experiments.experiment_run import resolve_run
-from fedbus.experiments.plotted import read_plotted, write_methods
-from fedbus.experiments.results import SweepResults
-from fedbus.experiments.results_text import text_table
-from fedbus.experiments.sweep_file import sweep_of
-from fedbus.simulation import learner
+from fedbus.experiments.figures.plotted import read_plotted, write_methods
+from fedbus.experiments.sweeps.results import SweepResults
+from fedbus.experiments.sweeps.results_text import text_table
+from fedbus.experiments.sweeps.sweep_file import sweep_of
+from fedbus.simulation.learners import learner
 from fedbus.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from tests.support.small_data import few_held_out
 

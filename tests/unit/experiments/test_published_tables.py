@@ -15,7 +15,7 @@ from experiments.unseen import UNSEEN
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import HELD_OUT, USERS
 from fedbus.data.partition import partition
-from fedbus.experiments.sweep_file import sweep_of
+from fedbus.experiments.sweeps.sweep_file import sweep_of
 
 FOLDER = Path(__file__).parents[3] / "experiments"
 TABLES = {path.stem: path for path in FOLDER.glob("*.toml")}

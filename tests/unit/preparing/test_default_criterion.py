@@ -8,7 +8,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas import fields
-from fedbus.dashboard import settings_form
+from fedbus.dashboard.forms import new_run as settings_form
 from fedbus.preparing.server_data import with_criterion
 from fedbus.requests.request import RunRequest
 from fedbus.requests.sources import RunSources

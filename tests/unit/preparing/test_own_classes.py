@@ -28,7 +28,7 @@ from fedbus.data.image_format import Resizing
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_sources
-from fedbus.experiments.sides import both_sides
+from fedbus.experiments.comparisons.sides import both_sides
 from fedbus.labels.label_list import LabelList
 from fedbus.preparing.labels.photo_labels import note_crop
 from fedbus.preparing.listener import PreparationListener

@@ -10,7 +10,7 @@ import fedbus
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.dashboard.settings_form import read_form
+from fedbus.dashboard.forms.new_run import read_form
 from fedbus.requests.resolving import resolve_and_check
 from tests.support.small_data import few_held_out
 

@@ -11,7 +11,7 @@ import pytest
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.dashboard.settings_form import as_command, fields, read_form
+from fedbus.dashboard.forms.new_run import as_command, fields, read_form
 from fedbus.requests.sources import RunSources
 from tests.support.resolving import resolve_settings
 from tests.support.run_options import config_of_options

@@ -11,8 +11,8 @@ import pytest
 
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.simulation.arrivals import VirtualTime
-from fedbus.simulation.device_faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
-from fedbus.simulation.devices import FleetSpec, SimulatedFleet
+from fedbus.simulation.fleets.drawn import FleetSpec, SimulatedFleet
+from fedbus.simulation.fleets.faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
 from fedbus.simulation.round_data import RoundInputs, TrainedUpdate
 from tests.support.builders import BASE_REF, START, assigned, ref_of
 

@@ -31,8 +31,8 @@ from fedbus.replays.replay import replay_run
 from fedbus.reports.tables import round_rows
 from fedbus.requests.sources import RunSources
 from fedbus.runs.views.run import RunView
-from fedbus.simulation.devices import FleetSpec, SimulatedFleet
-from fedbus.simulation.learner import EngineLearner
+from fedbus.simulation.fleets.drawn import FleetSpec, SimulatedFleet
+from fedbus.simulation.learners.learner import EngineLearner
 from fedbus.simulation.round_data import Vector
 from fedbus.simulation.simulate import (
     SimulatedBus,
@@ -70,7 +70,7 @@ def shifted(parameters: Vector, task: UserTask) -> Vector:
 
 def test_the_number_of_workers_changes_no_bit_of_the_model(monkeypatch: pytest.MonkeyPatch):
     alone = simulated(small())
-    monkeypatch.setattr("fedbus.simulation.workers.ALONE_S", 0.0)
+    monkeypatch.setattr("fedbus.simulation.workers.elastic.ALONE_S", 0.0)
     with_workers = simulated(small(), workers=2)
     assert alone.finished.status == "completed"
     assert alone.finished == with_workers.finished
@@ -89,7 +89,7 @@ def test_a_worker_evaluates_beside_rounds_that_stay_in_this_process(monkeypatch:
         return scores(learner, model, end)
 
     monkeypatch.setattr(EngineLearner, "scores", noted)
-    monkeypatch.setattr("fedbus.simulation.workers.FORK_S", 0.0)
+    monkeypatch.setattr("fedbus.simulation.workers.elastic.FORK_S", 0.0)
     beside = simulated(config, workers=2)
     assert events_of(beside, ModelEvaluated) == events_of(alone, ModelEvaluated)
     assert len(here) == (2 if sys.platform == "linux" else 5)
@@ -261,8 +261,8 @@ def test_updates_above_the_largest_norm_do_not_count():
 @pytest.mark.parametrize("together", [False, True])
 @pytest.mark.in_ci("False")
 def test_systems_that_cannot_fork_get_copies_of_the_learner(monkeypatch: pytest.MonkeyPatch, together: bool):
-    monkeypatch.setattr("fedbus.simulation.workers.ALONE_S", 0.0)
-    monkeypatch.setattr("fedbus.simulation.workers.START_METHOD", "spawn")
+    monkeypatch.setattr("fedbus.simulation.workers.elastic.ALONE_S", 0.0)
+    monkeypatch.setattr("fedbus.simulation.workers.elastic.START_METHOD", "spawn")
     run = simulated(small(users=6), workers=2, together=together)
     assert run.finished.status == "completed"
 

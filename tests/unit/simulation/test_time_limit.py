@@ -6,7 +6,7 @@ import pytest
 
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.replays.replay import replay_run
-from fedbus.simulation.devices import FleetSpec, SimulatedFleet
+from fedbus.simulation.fleets.drawn import FleetSpec, SimulatedFleet
 from fedbus.simulation.simulate import SimulationOptions, simulate
 from tests.support.builders import config as run_config
 from tests.support.small_data import sources

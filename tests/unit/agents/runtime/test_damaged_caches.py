@@ -22,7 +22,7 @@ from fedbus.data.dataset import load_dataset
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.class_folders import folder_sources
-from fedbus.experiments.user_scores import read_users, users_file
+from fedbus.experiments.scores.user_scores import read_users, users_file
 from tests.support.builders import ref_of
 from tests.support.damage import DAMAGES, damage
 from tests.unit.data.test_named_images import images

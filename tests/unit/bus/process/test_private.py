@@ -13,7 +13,7 @@ from fedbus.agents.runtime.connection import create_store
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.process.private import private_folder
 from fedbus.bus.recording.lines import writing
-from fedbus.dashboard.data_folder import DataFolder
+from fedbus.dashboard.uploads.folder import DataFolder
 from fedbus.labels.store import opened_store
 from fedbus.preparing.listener import PreparationListener
 from fedbus.preparing.workspace import Workspace

@@ -7,7 +7,7 @@ import io
 from rich.console import Console
 
 from fedbus.cli.experiments.experiment_display import ExperimentDisplay
-from fedbus.experiments.run_progress import ExperimentProgress, RunBegan, RunDone
+from fedbus.experiments.running.progress import ExperimentProgress, RunBegan, RunDone
 from tests.unit.experiments.made_up import results, scores
 
 

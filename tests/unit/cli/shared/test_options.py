@@ -25,7 +25,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.cli.main import app, main
 from fedbus.cli.shared.options import given_settings
-from fedbus.dashboard.settings_form import read_form
+from fedbus.dashboard.forms.new_run import read_form
 from fedbus.requests.run_toml import as_toml
 from fedbus.system.client_mix import MAX_CLIENTS, ClientMix, ClientMixError, parse_clients
 from tests.support.builders import run_started

@@ -9,7 +9,7 @@ import pytest
 
 import fedbus
 from fedbus.api.run_settings import request_of
-from fedbus.dashboard.settings_form import read_form
+from fedbus.dashboard.forms.new_run import read_form
 from fedbus.experiments.experiment_run import resolve_run
 from fedbus.preparing.preparer import RunPreparer
 from fedbus.requests.sources import RunSources

@@ -18,7 +18,7 @@ from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.cli.main import app
-from fedbus.dashboard.settings_form import read_form
+from fedbus.dashboard.forms.new_run import read_form
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.preparing.notices.start_notices import start_notices
 from fedbus.requests.sources import RunSources, objects_of

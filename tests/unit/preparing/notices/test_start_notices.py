@@ -25,7 +25,7 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.cli.main import app
-from fedbus.dashboard.settings_form import as_command, read_form
+from fedbus.dashboard.forms.new_run import as_command, read_form
 from fedbus.preparing.preparer import RunPreparer
 from fedbus.requests.inheritance import merge_settings
 from fedbus.requests.parsing import RunFileError

@@ -24,7 +24,7 @@ from fedbus.artifacts.manifest import HEAD_EPOCHS
 from fedbus.cli.main import app
 from fedbus.cli.shared.options import given_settings, with_settings
 from fedbus.cli.shared.run_options import prepare_in_terminal, request_of
-from fedbus.dashboard.settings_form import as_command, as_file, fields, read_form
+from fedbus.dashboard.forms.new_run import as_command, as_file, fields, read_form
 from fedbus.requests.parsing import RunFileError, config_names
 from tests.support.builders import run_started
 from tests.support.resolving import resolve_settings
