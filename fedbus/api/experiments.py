@@ -22,7 +22,7 @@ from fedbus.api.run_settings import Settings, log_doubts, prepared_run, request_
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.wording import number_of
 from fedbus.experiments.comparisons import comparison as comparisons
-from fedbus.experiments.comparisons.sides import RUNS, are_only_fits
+from fedbus.experiments.comparisons.sides import are_only_fits
 from fedbus.experiments.cross_validation import DEFAULT_FOLDS, make_folds, runs_of
 from fedbus.experiments.experiment_run import ExperimentRun, Speed
 from fedbus.experiments.figures.plotted import Plotted, of_sweep
@@ -30,7 +30,7 @@ from fedbus.experiments.fold_results import FoldResults
 from fedbus.experiments.running.execution import simulate_runs
 from fedbus.experiments.running.notices import findings_of, notices_of
 from fedbus.experiments.running.progress import ExperimentProgress, RunDone
-from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.experiments.running.recordings import RUNS, RunRecordings
 from fedbus.experiments.scores.measures import FINAL, Metrics, measures_of
 from fedbus.experiments.scores.shown import choose_measure
 from fedbus.experiments.sweeps.result_files import write_tables

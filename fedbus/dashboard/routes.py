@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import aborted_with_token
 from fedbus.agents.runtime.request_body import Handler, reporting_errors
-from fedbus.dashboard.control.built_runs import BuiltRuns
+from fedbus.dashboard.control.built_runs import BuiltRuns, SiteRuns
 from fedbus.dashboard.control.deletion import RunDeletion
 from fedbus.dashboard.control.embedding import Embedding
 from fedbus.dashboard.control.invitations import Invitations
@@ -24,11 +24,9 @@ from fedbus.dashboard.control.runs import RunControl
 from fedbus.dashboard.control.undo import Undo
 from fedbus.dashboard.forms.visitors import VisitorForm
 from fedbus.dashboard.results.downloads import Downloads, FileName
-from fedbus.dashboard.results.labels import RunLabels
+from fedbus.dashboard.results.labels import RunLabels, serve_truth
 from fedbus.dashboard.results.photos import RunPhotos
 from fedbus.dashboard.results.privacy_audits import PrivacyAudits
-from fedbus.dashboard.run_truth import serve_truth
-from fedbus.dashboard.site_runs import SiteRuns
 from fedbus.dashboard.status import StatusPaths
 from fedbus.dashboard.uploads.folder import DataUnknownError
 from fedbus.runs.lookup import RunUnknownError

@@ -15,9 +15,8 @@ from fedbus.data.wording import some_of
 from fedbus.experiments.figures.plotted import Method
 from fedbus.experiments.scores.captions import notes_on, stall_notes
 from fedbus.experiments.scores.measures import FINAL, LOSS, RunMeasure
-from fedbus.experiments.scores.run_scores import RunScores, common_metric, values_of
+from fedbus.experiments.scores.run_scores import RunScores, Spread, common_metric, spread_of, values_of
 from fedbus.experiments.scores.shown import further_measures
-from fedbus.experiments.spread import Spread, spread_of
 from fedbus.experiments.sweeps.results_text import spread_text
 from fedbus.result_tables.text import TextTable
 from fedbus.result_tables.typed import ResultTable

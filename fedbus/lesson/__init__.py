@@ -10,8 +10,5 @@ round is *defended* if a robust strategy, the *defence*, replaces the average.
 Each round of a lesson is a run with one round. Its visitors are the ready phones, and its base model is the result of
 the round before. So phones can come and go, and the teacher can change the strategy between two rounds.
 
-Open ``classroom.py`` first, which has the rules. ``messages`` declares what the pages send and see, and ``routes``
-serves them. ``rounds`` carries out the rounds on the bus with the settings of ``recipe``, and ``predictions`` predicts
-the test photos. ``model_folder`` keeps the pretrained model, and ``kept_model`` exports the result. ``service`` starts
-and deletes everything.
+Open ``classroom.py`` first, which has the rules. ``rounds.py`` carries them out on the bus.
 """

@@ -5,23 +5,29 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager
 from typing import ClassVar
 
-from fedbus.agents.runtime.process import run_process
+from fedbus.agents.core.schemas.events import Heartbeat
+from fedbus.agents.runtime.heartbeats import OWN
+from fedbus.agents.runtime.process import HEARTBEAT_S, run_process
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
+from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import NAME_PATTERN
 from fedbus.bus.workers.worker import Handler
 from fedbus.own_agents.calls import AgentFunction
+from fedbus.own_agents.errors import RoleTakenError
 
+LISTEN_S = 1.25 * HEARTBEAT_S
+"""Seconds before the work begins, in which each running agent sends a heartbeat."""
 MAX_NAME = 40
 """Characters in the name of an agent. It becomes part of other names, which may have 64."""
 
@@ -80,3 +86,27 @@ async def feed_recording[Argument](agent: OwnAgent[Argument], recording: Recordi
                 await handle(stored)
                 published += filter(None, map(log.find, log.subjects[known:]))
     return published
+
+
+@contextlib.asynccontextmanager
+async def without_rivals(bus: Bus, role: str, name: str) -> AsyncIterator[None]:
+    """Raise ``RoleTakenError`` if an agent of another name has this role, before the block or within it.
+
+    Two kinds of agent in one role would mix two methods in one run.
+    """
+    async with background(_watch_for_rivals(bus, role, name)):
+        await asyncio.sleep(LISTEN_S)
+        yield
+
+
+async def _watch_for_rivals(bus: Bus, role: str, name: str) -> None:
+    async with bus.subscribe_live(Heartbeat, role=role) as heartbeats:
+        async for heartbeat in heartbeats:
+            other = heartbeat.state.get(OWN)
+            if not other:
+                raise RoleTakenError(
+                    f"another {role} is running, and would do a part of the work of {name}",
+                    hint=f"stop it, or start fedbus with: fedbus up --without {role}",
+                )
+            if other != name:
+                raise RoleTakenError(f"the {role} {other} is running too", hint="start only one of them")

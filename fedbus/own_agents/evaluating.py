@@ -25,11 +25,10 @@ from fedbus.bus.interface import EventBus
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.values import Ref
 from fedbus.bus.workers.worker import Handler
-from fedbus.own_agents.agent import OwnAgent
+from fedbus.own_agents.agent import OwnAgent, without_rivals
 from fedbus.own_agents.calls import AgentFunction
 from fedbus.own_agents.errors import AgentResultError
 from fedbus.own_agents.results import checked_logits, checked_metrics, class_indices
-from fedbus.own_agents.rivals import without_rivals
 from fedbus.own_agents.units import columns_of, in_original_units, standardised
 
 

@@ -28,11 +28,10 @@ from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 from fedbus.bus.workers.consumer import BACKOFF_S
 from fedbus.bus.workers.worker import Handler
 from fedbus.data.user_dataset import decode_examples
-from fedbus.own_agents.agent import OwnAgent
+from fedbus.own_agents.agent import OwnAgent, without_rivals
 from fedbus.own_agents.calls import AgentFunction
 from fedbus.own_agents.errors import AgentFunctionError, AgentResultError
 from fedbus.own_agents.results import class_indices
-from fedbus.own_agents.rivals import without_rivals
 from fedbus.own_agents.units import columns_of, in_original_units
 
 Labels = Sequence[int | str | None] | NDArray[np.integer[Any]]

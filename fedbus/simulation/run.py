@@ -55,7 +55,7 @@ from fedbus.simulation.dataless_users import populate
 from fedbus.simulation.executors import Executor
 from fedbus.simulation.held_out_evaluations import Evaluations
 from fedbus.simulation.helpers import SimulatedHelpers
-from fedbus.simulation.kept_states import KeptStates
+from fedbus.simulation.kept_objects import KeptStates
 from fedbus.simulation.round_data import BEFORE_TRAINING, RoundEnd, RoundInputs
 
 Agent = Literal["dispatcher", "gateway", "aggregator"]

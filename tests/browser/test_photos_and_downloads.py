@@ -21,8 +21,7 @@ from playwright.async_api import Browser, Page, expect
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, TaskAssigned, UpdateSubmitted
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.tokens import new_token
-from fedbus.dashboard.results import downloads
-from fedbus.dashboard.results import photos as run_photos
+from fedbus.dashboard.results import downloads, photos
 from fedbus.starting.begin import start_run
 from tests.browser.conftest import WAIT_MS
 from tests.browser.system import TOKEN, whole_system
@@ -193,7 +192,7 @@ async def test_the_gateway_says_why_it_sends_no_file(finished: Finished, monkeyp
     assert sum("busy" in answer for answer in answers) == 1
 
     monkeypatch.setattr(downloads, "WRITING_S", 0.05)
-    monkeypatch.setattr(run_photos, "PHOTOS_S", 0)
+    monkeypatch.setattr(photos, "PHOTOS_S", 0)
     assert [(await get(finished, path)).status_code for path in ("rounds.csv", "photos")] == [503, 503]
 
 

@@ -21,10 +21,10 @@ from fedbus.cli.shared.shared_options import ClusterAddress, Device, Engine, Tog
 from fedbus.cli.shared.terminal_listener import TerminalListener
 from fedbus.data.wording import number_of
 from fedbus.experiments.comparisons.comparison import MethodComparison, make_comparison
-from fedbus.experiments.comparisons.sides import DEFAULT_SEEDS, EXPERIMENTS, RUNS, are_only_fits
+from fedbus.experiments.comparisons.sides import DEFAULT_SEEDS, are_only_fits
 from fedbus.experiments.experiment_run import Speed
 from fedbus.experiments.figures.plotted import check_methods, write_methods
-from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.experiments.running.recordings import EXPERIMENTS, RUNS, RunRecordings
 from fedbus.experiments.scores.measures import measures_of
 from fedbus.experiments.scores.shown import further_measures
 from fedbus.preparing.preparer import RunPreparer

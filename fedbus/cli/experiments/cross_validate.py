@@ -18,12 +18,11 @@ from fedbus.cli.shared.options import with_settings
 from fedbus.cli.shared.progress_bar import progress_bar
 from fedbus.cli.shared.run_options import ConfigFile, prepare_in_terminal, request_of
 from fedbus.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
-from fedbus.experiments.comparisons.sides import EXPERIMENTS, RUNS
 from fedbus.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, make_folds, runs_of
 from fedbus.experiments.experiment_run import Speed
 from fedbus.experiments.figures.plotted import check_methods, write_methods
 from fedbus.experiments.fold_results import FoldResults
-from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.experiments.running.recordings import EXPERIMENTS, RUNS, RunRecordings
 from fedbus.experiments.scores.measures import FINAL, measures_of
 from fedbus.experiments.scores.shown import choose_measure
 from fedbus.experiments.sweeps.result_files import check_tables, write_files

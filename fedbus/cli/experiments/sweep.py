@@ -20,11 +20,10 @@ from fedbus.cli.shared.run_options import print_notices
 from fedbus.cli.shared.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.cli.shared.terminal_listener import TerminalListener
 from fedbus.data.wording import number_of
-from fedbus.experiments.comparisons.sides import RUNS
 from fedbus.experiments.experiment_run import Speed
 from fedbus.experiments.figures.plotted import sweep_folder
 from fedbus.experiments.running.notices import notices_of
-from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.experiments.running.recordings import RUNS, RunRecordings
 from fedbus.experiments.scores.measures import RunMeasure
 from fedbus.experiments.scores.shown import choose_measure
 from fedbus.experiments.sweeps.grid import SweepGrid

@@ -14,10 +14,13 @@ from starlette.responses import JSONResponse, Response
 from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.agents.gateway.driver.core_driver import CoreDriver
 from fedbus.agents.gateway.transport.access import GRANT
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.request_body import InvalidRequestError, read_body
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import valid_token
+from fedbus.coordinator.site_lookup import invited_names
+from fedbus.dashboard.control.owner_links import NOT_STORED, OwnerLinks
 from fedbus.dashboard.control.runs import RunControl
 from fedbus.dashboard.forms.sites import SiteForm
 from fedbus.dashboard.forms.visitors import VisitorForm
@@ -106,6 +109,35 @@ class BuiltRuns[Form: (VisitorForm, SiteForm)]:
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
         options = {"form": form.model_dump(), "broker": broker, "by": person}
         return JobRequest(folder=cache_folder(), name=form.name, options=options)
+
+
+class SiteRuns(BuiltRuns[SiteForm]):
+    """The endpoints for sites, which also invite new owners. Only a form without problems creates tokens."""
+
+    def __init__(self, driver: CoreDriver, runs: RunControl, jobs: DataJobs, links: OwnerLinks) -> None:
+        super().__init__(driver, runs, jobs, SiteForm)
+        self._links = links
+
+    async def start(self, request: Request) -> Response:
+        """Invite the owners, add the job that starts the run, and return the owners' links."""
+        form = await self._startable(request)
+        grant = request.scope[GRANT]
+        links = []
+        if form.owners and form.address:
+            links = await self._links.create(form.owners, form.address, grant.person, are_new=True)
+        await self._add_job(form, form.starter(grant))
+        return JSONResponse({"run": form.name, "links": links}, 202, NOT_STORED)
+
+    async def _problems(self, form: SiteForm) -> dict[str, str]:
+        problems = await super()._problems(form)
+        if form.owners and (problem := await self._links.problem_of_new(form.owners)):
+            problems["owners"] = problem
+        if form.sites:
+            try:
+                form.sites = list(await invited_names(self._driver.bus, form.sites))
+            except WrongUsageError as error:
+                problems["sites"] = error.message
+        return problems
 
 
 def _job_id(run: str) -> str:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Annotated, TypedDict
+from typing import TypedDict
 
-from pydantic import Field, StringConstraints
+from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
@@ -21,10 +21,9 @@ from fedbus.bus.schemas.values import SiteName
 from fedbus.coordinator.invitations import check_invitable, install_line, invite_sites
 from fedbus.dashboard.control.invitations import check_has_tokens
 from fedbus.dashboard.control.runs import RunControl
+from fedbus.dashboard.forms.sites import GatewayUrl
 from fedbus.runs.lookup import find_run
 
-GatewayUrl = Annotated[str, StringConstraints(max_length=300, pattern=r"^https?://[\w.:\[\]/%~-]+$")]
-"""The URL at which the administrator sees the dashboard. It becomes part of links and of shell commands."""
 NOT_STORED = {"Cache-Control": "no-store"}
 
 

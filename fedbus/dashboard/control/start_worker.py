@@ -16,9 +16,8 @@ from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.dashboard.forms.sites import SiteForm
 from fedbus.dashboard.forms.visitors import VisitorForm
-from fedbus.dashboard.upload_listener import UploadListener
 from fedbus.dashboard.uploads.jobs import JobRequest, JobStatus
-from fedbus.dashboard.uploads.worker_process import serve
+from fedbus.dashboard.uploads.worker_process import UploadListener, serve
 from fedbus.preparing.preparer import RunPreparer
 from fedbus.preparing.sites.adapting import adapted_to_sites
 from fedbus.requests.resolving import PreparedRun

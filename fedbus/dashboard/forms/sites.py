@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import shlex
+from typing import Annotated
 
-from pydantic import Field
+from pydantic import Field, StringConstraints
 
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.schemas import fields
@@ -13,12 +14,13 @@ from fedbus.agents.runtime.request_body import Body
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Name, SiteName
 from fedbus.coordinator.site_lookup import with_sites
-from fedbus.dashboard.control.owner_links import GatewayUrl
 from fedbus.dashboard.forms.typed_classes import classes_option, problem_of_classes
 from fedbus.preparing.own_classes import checked_for_labeller
 from fedbus.requests.given_classes import classes_in_text
 from fedbus.requests.request import RunRequest
 
+GatewayUrl = Annotated[str, StringConstraints(max_length=300, pattern=r"^https?://[\w.:\[\]/%~-]+$")]
+"""The URL at which the administrator sees the dashboard. It becomes part of links and of shell commands."""
 MAX_ASKER = 40
 """Characters of the coordinator's name. With a token's ID, it must fit into ``MAX_PERSON``."""
 

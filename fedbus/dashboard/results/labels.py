@@ -1,4 +1,4 @@
-"""``/runs/<run>/labels``: the review page's requests for the label list of a run."""
+"""Serve the labels of a run: its label list for the review page, and its true classes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from starlette.responses import Response
 from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.escapes import escaped
-from fedbus.bus.interface import EventBus
+from fedbus.bus.interface import JSON_TYPE, EventBus
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.labels.errors import LabelListError
 from fedbus.labels.from_run import list_labels, list_of_run
@@ -19,6 +19,7 @@ from fedbus.labels.label_list import LabelList
 from fedbus.labels.routes import get_review, get_thumbnail, post_corrections
 from fedbus.labels.server import HOST
 from fedbus.runs.lookup import find_run
+from fedbus.runs.truth import read_truth
 
 log = logging.getLogger(__name__)
 _LOWEST_RANDOM_PORT = 10_000
@@ -79,3 +80,9 @@ def _remember_port(labels: LabelList, request: Request) -> None:
     if request.url.hostname == HOST and port >= _LOWEST_RANDOM_PORT:
         with labels.opened() as store:
             store.set_port(port)
+
+
+async def serve_truth(bus: EventBus, request: Request) -> Response:
+    """Serve the true classes, by which the dashboard marks labels that are wrong on purpose. Raise as ``find_run``."""
+    started = await find_run(bus, request.path_params["run"])
+    return Response(await read_truth(bus, started), media_type=JSON_TYPE)

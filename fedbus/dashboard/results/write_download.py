@@ -19,8 +19,8 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.dashboard.pooled_paper import pooled_paper
 from fedbus.dashboard.results.downloads import EXIT_REFUSED, EXIT_UNKNOWN
+from fedbus.dashboard.results.pooled_paper import pooled_paper
 from fedbus.models.export import write_model
 from fedbus.models.run_model import export_for_sites, fetched_model
 from fedbus.preparing.models.pretrained import all_pretrained

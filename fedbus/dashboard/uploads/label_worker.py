@@ -1,7 +1,7 @@
 """The process that labels held-out photos of an upload: ``python -m fedbus.dashboard.uploads.label_worker``.
 
-The gateway starts this process after ``data_worker.py`` has prepared the photos. The process may hold an API key, so it
-reads only the prepared dataset, and no untrusted uploaded file.
+The gateway starts this process after ``prepare_worker.py`` has prepared the photos. The process may hold an API key,
+so it reads only the prepared dataset, and no untrusted uploaded file.
 """
 
 from __future__ import annotations
@@ -13,10 +13,9 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
-from fedbus.dashboard.upload_listener import UploadListener
 from fedbus.dashboard.uploads.jobs import MODEL, PREPARED_FOLDER, SUMMARY_FILE, UNLABELLED_FILE, JobRequest, JobStatus
 from fedbus.dashboard.uploads.photo_choices import LABELLER_OPTION, asking_again
-from fedbus.dashboard.uploads.worker_process import problem_of, serve
+from fedbus.dashboard.uploads.worker_process import UploadListener, problem_of, serve
 from fedbus.data.dataset import HELD_OUT
 from fedbus.preparing.datasets.summary import DataSummary
 from fedbus.preparing.labels.photo_labels import label_held_out

@@ -2,7 +2,7 @@
 
 A separate process keeps the gateway responsive, and a file that fills the memory ends only this process.
 
-Photos that need labels from a model go on to ``label_upload.py``.
+Photos that need labels from a model go on to ``label_worker.py``.
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.dashboard.forms.advice import for_form
-from fedbus.dashboard.upload_listener import UploadListener
 from fedbus.dashboard.uploads.jobs import (
     MODEL,
     PREPARED_FOLDER,
@@ -43,7 +42,7 @@ from fedbus.dashboard.uploads.photo_choices import (
     choose,
     typed_classes,
 )
-from fedbus.dashboard.uploads.worker_process import problem_of, serve, without_folder
+from fedbus.dashboard.uploads.worker_process import UploadListener, problem_of, serve, without_folder
 from fedbus.data.errors import PreparationError
 from fedbus.data.formats.archives import content_of, is_archive, unpack
 from fedbus.data.formats.part_names import TRAIN
@@ -117,7 +116,7 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         users_folder = prepared.folders[0]
         _choose_model(users_folder, request, report)
     elif not (request.folder / UNLABELLED_FILE).exists():
-        # If the photos still need labels, ``label_upload.py`` sends this status instead.
+        # If the photos still need labels, ``label_worker.py`` sends this status instead.
         report(JobStatus(is_prepared=True))
 
 

@@ -1,4 +1,4 @@
-"""Talk to the gateway from within a process that ``data_jobs.py`` has started for slow work.
+"""Talk to the gateway from within a process that ``jobs.py`` has started for slow work.
 
 The process reads one ``JobRequest`` from its standard input, and writes ``JobStatus`` lines to its standard output. The
 dashboard shows the latest one.
@@ -6,15 +6,25 @@ dashboard shows the latest one.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import collect_rarely
 from fedbus.dashboard.forms.advice import for_form
 from fedbus.dashboard.uploads.jobs import SOURCE, JobProblem, JobRequest, JobStatus
 from fedbus.data.errors import QuestionError
+from fedbus.data.preparing.options import Preparation
+from fedbus.data.wording import Progress
+from fedbus.preparing.listener import PreparationListener
+
+REPORT_S = 0.2
+"""Seconds between two reports of progress, so that the gateway does not read thousands of them."""
 
 
 def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> None:
@@ -49,3 +59,36 @@ def without_folder(text: str, request: JobRequest) -> str:
     """Replace paths on the gateway's machine by those on the uploader's device."""
     source = str(request.folder / SOURCE)
     return text.replace(f"{source}/", "").replace(source, request.name)
+
+
+class UploadListener(PreparationListener):
+    """Reports progress to the gateway. ``model`` is the name of the model that is built, or that labels."""
+
+    def __init__(self, report: Callable[[JobStatus], None], model: str | None = None) -> None:
+        super().__init__()
+        self._report = report
+        self._model = model
+        self._last = 0.0
+
+    def progress(self, stage: str, done: int, total: int | None) -> None:
+        """Report a count, unless the last report is recent."""
+        if done == total or time.monotonic() > self._last + REPORT_S:
+            self._last = time.monotonic()
+            self._report(JobStatus(stage=stage, done=done, total=total))
+
+    def building(self) -> AbstractContextManager[Callable[[str], None]]:
+        """Return a context for the build of the model, which yields the function that reports each stage."""
+        return nullcontext(
+            lambda text: self._report(JobStatus(stage=f"downloading and building {self._model}: {text}"))
+        )
+
+    def reading(self, preparation: Preparation) -> AbstractContextManager[Progress]:
+        """Return a context for the reading of the data, which yields the function that reports its counts."""
+        return nullcontext(self.progress)
+
+    def run_labeller[T](self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
+        """Run the labelling in ``work`` to its end, report its counts of photos, and return its result."""
+        stage = f"labelling with {self._model}"
+        return asyncio.run(
+            work(lambda done, total: self._report(JobStatus(is_prepared=True, stage=stage, done=done, total=total)))
+        )

@@ -21,6 +21,7 @@ from fedbus.data.wording import first_of
 from fedbus.experiments.central import central_run
 from fedbus.experiments.comparisons.setting_changes import changes_of
 from fedbus.experiments.experiment_run import ExperimentRun, on_complete_rows
+from fedbus.experiments.running.recordings import EXPERIMENTS, RUNS
 from fedbus.experiments.scores.reading import read_scores
 from fedbus.experiments.scores.run_scores import RunScores
 from fedbus.experiments.sweeps.dimensions import label_of
@@ -30,10 +31,6 @@ from fedbus.preparing.preparer import RunPreparer
 from fedbus.requests.parsing import RunFileError, config_names
 from fedbus.requests.run_file import read_toml
 
-RUNS = "runs"
-"""Folder with the recordings, in that of a sweep or a comparison."""
-EXPERIMENTS = Path("runs")
-"""Default folder for the results of commands."""
 FORMS = (
     'name a strategy (fedavgm), central, linear, additive, changes ("proximal=0.1 epochs=2"), a run file, an entry '
     "of a sweep (FILE.toml:NAME) or of its folder (DIR:NAME)"

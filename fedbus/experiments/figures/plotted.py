@@ -21,7 +21,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.outputs import Output
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.bus.schemas.values import Frozen, optional
-from fedbus.experiments.comparisons.sides import EXPERIMENTS
+from fedbus.experiments.running.recordings import EXPERIMENTS
 from fedbus.experiments.scores.reading import read_scores
 from fedbus.experiments.scores.run_scores import RunScores
 from fedbus.experiments.sweeps.grid import SweepEntry

@@ -10,11 +10,10 @@ from collections.abc import Callable, Iterator, Sequence
 from fedbus.agents.runtime.cache_checks import report_damage
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.experiments.experiment_run import ExperimentRun
-from fedbus.experiments.run_claims import Claims
 from fedbus.experiments.running.cluster_runner import ClusterRunner
 from fedbus.experiments.running.local_runner import LocalRunner
 from fedbus.experiments.running.progress import RunAdvanced, RunBegan, RunDone, RunElsewhere, RunProgress
-from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.experiments.running.recordings import Claims, RunRecordings
 from fedbus.experiments.running.runner import Ended, Runner
 from fedbus.simulation.cluster.connection import connect
 from fedbus.simulation.simulate import check_workers

@@ -6,11 +6,17 @@ import re
 from pathlib import Path
 
 from fedbus.bus.errors import MalformedRecordingError
+from fedbus.bus.process.file_locks import try_lock, unlock_byte
 from fedbus.experiments.experiment_run import ExperimentRun
 from fedbus.experiments.scores.reading import read_scores
 from fedbus.experiments.scores.run_scores import RunScores
 from fedbus.experiments.scores.user_scores import users_file
 
+RUNS = "runs"
+"""Folder with the recordings, in that of a sweep or a comparison."""
+EXPERIMENTS = Path("runs")
+"""Default folder for the results of commands."""
+CLAIMS = ".claims"
 ENDING = ".jsonl.gz"
 DIGITS = 12
 """Hexadecimal digits of the digest in a file's name. With 48 bits, a collision among 10,000 runs is very unlikely."""
@@ -76,3 +82,29 @@ def run_name(run: ExperimentRun) -> str:
     text = re.sub(r"[^a-z0-9]+", "-", run.name.lower()).strip("-")
     label = text[: MAX_NAME - DIGITS - 1].rstrip("-") or "run"
     return f"{label}-{run.digest[:DIGITS]}"
+
+
+class Claims:
+    """Locks that keep experiments in the same folder from simulating a run twice. Use it as a context manager.
+
+    To claim a run, a process locks one byte of an empty file, at the offset that the run's digest gives. Locks may lie
+    beyond the end of a file. The system releases the locks of a process when it ends, however it ends.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self._file = (folder / CLAIMS).open("ab")
+
+    def __enter__(self) -> Claims:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._file.close()
+
+    def take(self, run: ExperimentRun) -> bool:
+        """Claim a run, and return False if another process has it. Without file locks, every claim succeeds."""
+        return try_lock(self._file.fileno(), byte=int(run.digest[:DIGITS], 16))
+
+    def release(self, run: ExperimentRun) -> None:
+        """Let other processes claim a run."""
+        unlock_byte(self._file.fileno(), int(run.digest[:DIGITS], 16))

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -180,3 +181,22 @@ def common_metric(scores: Iterable[RunScores]) -> Measure:
     """Return the metric of these runs. Several task types have nothing in common but that more is better."""
     metrics = {run.metric for run in scores}
     return metrics.pop() if len(metrics) == 1 else Measure("score", "plain", needs=None, key="score")
+
+
+class Spread(NamedTuple):
+    """Mean and sample standard deviation of one result over seeds or folds. A single value has no deviation.
+
+    If a run never reached its target, the mean is infinite. A mean of only the others would flatter the method.
+    """
+
+    mean: float
+    deviation: float | None
+    seeds: int
+
+
+def spread_of(values: Sequence[float]) -> Spread | None:
+    """Return mean and standard deviation, or None without any value."""
+    if not values:
+        return None
+    has_deviation = len(values) > 1 and math.inf not in values
+    return Spread(statistics.fmean(values), statistics.stdev(values) if has_deviation else None, len(values))

@@ -24,7 +24,7 @@ from starlette.routing import Route
 
 from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.agents.runtime.web import Listener, listening, serving
-from fedbus.experiments.comparisons.sides import RUNS
+from fedbus.experiments.running.recordings import RUNS
 from fedbus.experiments.running.subprocesses import start_child
 from fedbus.experiments.sweeps.state_file import STATE
 from fedbus.reports.write import VIEWER

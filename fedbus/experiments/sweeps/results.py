@@ -25,9 +25,8 @@ from fedbus.experiments.scores.measures import (
     USERS,
     RunMeasure,
 )
-from fedbus.experiments.scores.run_scores import RunScores, common_metric, comparable, values_of
+from fedbus.experiments.scores.run_scores import RunScores, common_metric, comparable, spread_of, values_of
 from fedbus.experiments.scores.shown import deciding_measure, for_rare_class, further_measures
-from fedbus.experiments.spread import spread_of
 from fedbus.experiments.sweeps.grid import SweepEntry, SweepGrid
 from fedbus.result_tables.typed import ResultTable
 

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.experiments.scores.measures import USERS, RunMeasure
-from fedbus.experiments.scores.run_scores import RunScores, values_of
-from fedbus.experiments.spread import spread_of
+from fedbus.experiments.scores.run_scores import RunScores, spread_of, values_of
 from fedbus.experiments.sweeps.dimensions import in_words
 from fedbus.experiments.sweeps.grid import SweepEntry, SweepGrid, as_central, shared_labels
 from fedbus.result_tables.text import NONE, TextTable

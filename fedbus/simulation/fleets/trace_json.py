@@ -1,4 +1,4 @@
-"""Convert a JSON file with real devices, such as a trace of FedScale or FLASH, to a table for ``traces_files.py``."""
+"""Convert a JSON file with real devices, such as a trace of FedScale or FLASH, to a table for ``trace_files.py``."""
 
 from __future__ import annotations
 

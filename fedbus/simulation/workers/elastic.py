@@ -1,7 +1,7 @@
 """Decide where a simulation trains and evaluates: in this process at first, and in worker processes once that pays.
 
 Most learners can be forked, which is cheap. Those that call the user's training function or code need fresh processes,
-which import their packages again. So their workers start only after more work. ``worker_pool.py`` has the processes.
+which import their packages again. So their workers start only after more work. ``pool.py`` has the processes.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 from fedbus.bus.process.folder_locks import FolderBusyError, claimed
 from fedbus.bus.process.receipts import RECEIPT
 from fedbus.cli.main import app
-from fedbus.experiments.run_claims import CLAIMS
+from fedbus.experiments.running.recordings import CLAIMS
 from tests import warm_python
 from tests.support.disturbed import State, state_of
 from tests.support.small_data import few_held_out

@@ -8,7 +8,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas import fields
-from fedbus.dashboard.forms import new_run as settings_form
+from fedbus.dashboard.forms import new_run
 from fedbus.preparing.server_data import with_criterion
 from fedbus.requests.request import RunRequest
 from fedbus.requests.sources import RunSources
@@ -36,8 +36,8 @@ def test_the_dashboard_has_the_same_default(tmp_path, ill, criterion):
     rows = pd.DataFrame({"age": np.random.default_rng(0).normal(size=100), "ill": np.arange(100) < ill})
     fedbus.prepare(rows, tmp_path / "data", label="ill", held_out=0.2)
     upload = RunSources(artifacts=tmp_path / "model", users=tmp_path / "data" / "users")
-    assert {field.name: field.value for field in settings_form.fields(upload)}["best_by"] == criterion
-    command = settings_form.as_command("", {"best_by": "accuracy"}, upload)
+    assert {field.name: field.value for field in new_run.fields(upload)}["best_by"] == criterion
+    command = new_run.as_command("", {"best_by": "accuracy"}, upload)
     assert ("--best-by accuracy" in command) == (criterion == "auto")
 
 

@@ -9,8 +9,7 @@ import pytest
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated
 from fedbus.agents.core.schemas.results import Score
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.simulation.kept_objects import KeptModels
-from fedbus.simulation.kept_states import KeptStates
+from fedbus.simulation.kept_objects import KeptModels, KeptStates
 from tests.support.builders import RUN, assigned
 
 LATE = SimpleNamespace(max_staleness=2)

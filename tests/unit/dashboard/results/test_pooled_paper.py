@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.dashboard.pooled_paper import pooled_paper
+from fedbus.dashboard.results.pooled_paper import pooled_paper
 from fedbus.statistics.studies.expressions import SiteIndex
 from fedbus.statistics.studies.plan import SiteEffectsEntry
 from fedbus.statistics.studies.results import RefusedResult

@@ -18,11 +18,10 @@ from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.formats import LaterFormatError
 from fedbus.bus.process.free_memory import available_memory
 from fedbus.experiments.experiment_run import ExperimentRun, with_digest
-from fedbus.experiments.run_claims import Claims
 from fedbus.experiments.running.execution import simulate_runs
 from fedbus.experiments.running.local_runner import runs_that_fit, share_of
 from fedbus.experiments.running.progress import ExperimentProgress, RunAdvanced, RunBegan, RunDone, RunElsewhere
-from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.experiments.running.recordings import Claims, RunRecordings
 from fedbus.experiments.running.subprocesses import start_child
 from fedbus.experiments.scores.user_scores import read_users, users_file
 from fedbus.experiments.sweeps.sweep_file import sweep_of

@@ -23,7 +23,7 @@ from fedbus.experiments.cross_validation import Fold
 from fedbus.experiments.fold_results import FoldResults
 from fedbus.experiments.scores.measures import FINAL, LATE, LOSS, USERS, RunMeasure
 from fedbus.experiments.scores.reading import scores_of
-from fedbus.experiments.spread import spread_of
+from fedbus.experiments.scores.run_scores import spread_of
 from fedbus.experiments.sweeps.result_files import write_files, write_tables
 from fedbus.experiments.sweeps.results import SweepResults
 from fedbus.experiments.sweeps.results_text import text_table

@@ -23,7 +23,7 @@ from tests.unit.simulation.test_simulate import events_of, shifted, simulated, s
 SCRIPT = """
 import os, sys, warnings
 import fedbus, settings, torch
-from fedbus.simulation import workers as elastic
+from fedbus.simulation.workers import elastic
 
 elastic.ALONE_S = elastic.FRESH_AFTER_S = 0
 warnings.simplefilter("ignore")
