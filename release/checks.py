@@ -86,7 +86,7 @@ def check_site_wheel(release: Release, programs: Path, folder: Path) -> None:
     _check_version(release, programs, folder)
     run(folder, programs / "fedbus", "site", "join", "--help")
     # The help imports little of what a site runs.
-    run(folder, programs / "python", "-c", "import fedbus.cli.sites.site_start")
+    run(folder, programs / "python", "-c", "import fedbus.sites.process.start")
 
 
 def check_client(release: Release, folder: Path) -> None:

@@ -1,4 +1,4 @@
-"""``fedbus site join``: check the options of a site, which ``site_start.py`` then runs until Ctrl-C."""
+"""``fedbus site join``: check the options of a site, and then run it until Ctrl-C."""
 
 from __future__ import annotations
 
@@ -108,18 +108,21 @@ def join(
     """Take part in a coordinator's runs until Ctrl-C. The site sends sums, updates and scores, and keeps its rows."""
     # Imported here, because ``--help`` would take several times as long with them.
     from fedbus.bus.schemas.subjects import valid_token
-    from fedbus.cli.sites import site_start
+    from fedbus.cli.sites import join_options
+    from fedbus.cli.sites.join_preview import print_preview
     from fedbus.own_code.source import FLOWER
     from fedbus.sites.learner import SiteSetup
     from fedbus.sites.process.folder import open_to_join
+    from fedbus.sites.process.start import prepare_site, run_site, with_remembered
+    from fedbus.sites.process.terminal_log import print_logs
     from fedbus.sites.records.protections import Protections
 
     if python and not code:
         raise typer.BadParameter("--python is the interpreter of --code")
     if node_config and not (code or "").startswith(FLOWER):
         raise typer.BadParameter("--node-config is for --code flower:FOLDER")
-    address = None if show else site_start.checked_address(gateway, token.strip())
-    site_start.print_logs()
+    address = None if show else join_options.checked_address(gateway, token.strip())
+    print_logs()
     given = Protections.of_options(
         without=without or (),
         mapping=mapping or (),
@@ -127,11 +130,11 @@ def join(
         min_count=min_count,
         run=run and valid_token(run),
         has_code=bool(code),
-        policy=site_start.policy_with(helpers),
+        policy=join_options.policy_with(helpers),
     )
     open_to_join(out, is_preview=show)
-    protections = site_start.with_remembered(given, out, data, forget or ())
-    budget = site_start.budget_of(out, epsilon, share_noise)
+    protections = with_remembered(given, out, data, forget or ())
+    budget = join_options.budget_of(out, epsilon, share_noise)
     if budget and code:
         raise typer.BadParameter("this site has a privacy budget, but --code has no differential privacy")
     # With shared noise, this site's part is too small to protect its rows. So masks must hide all but the total.
@@ -147,9 +150,13 @@ def join(
         python=python,
         min_count=protections.min_count,
         keeps_scores=protections.keeps_scores,
-        node_config=site_start.read_node_config(node_config or ()),
+        node_config=join_options.read_node_config(node_config or ()),
         allowed=tuple(allow or ()),
         budget=budget,
         shares_min_count=share_min_count,
     )
-    site_start.run_site(setup, address, out, protections, ask)
+    setup = prepare_site(setup, protections)
+    if address is None:
+        print_preview(setup)
+    else:
+        run_site(setup, address, out, protections, ask)

@@ -12,7 +12,7 @@ import pandas as pd
 import pytest
 
 import fedbus
-from fedbus.cli.sites.site_start import _Lines
+from fedbus.sites.process.terminal_log import _Lines
 from fedbus.sites.records.audit import append_entry, entries_in
 from tests.support.fits import cohort
 from tests.unit.sites.statistics.fits.test_fits import SITES, agreed, command, exported, fit, own_folder, predicted
@@ -29,7 +29,7 @@ def coloured(rows: pd.DataFrame) -> pd.DataFrame:
 
 
 def test_the_outputs_of_a_study_have_escapes_and_its_program_still_predicts(capsys, monkeypatch) -> None:
-    monkeypatch.setattr("fedbus.cli.sites.site_start.print_logs", lambda: None)
+    monkeypatch.setattr("fedbus.sites.process.terminal_log.print_logs", lambda: None)
     tables = agreed("ill", coloured)
     shown = command(f"site join --show --data {SITES['bern']}")
     columns = json.JSONDecoder().raw_decode(shown)[0]["columns"]

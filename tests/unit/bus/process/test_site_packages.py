@@ -17,7 +17,7 @@ from fedbus.data.images.recognising import USUAL_SUFFIXES, image_suffixes
 CLI = "fedbus.cli"
 COMMANDS = [
     f"{CLI}.main",
-    *(f"{CLI}.sites.{name}" for name in ("site", "site_join", "site_start", "site_studies", "site_audit", "helper")),
+    *(f"{CLI}.sites.{name}" for name in ("site", "site_join", "site_studies", "site_audit", "helper")),
     f"{CLI}.results.model",
     f"{CLI}.datasets.review",
 ]

@@ -248,7 +248,7 @@ def test_a_file_that_needs_more_than_a_real_memory_limit_gets_one_line(ending: s
     Path(f"bern{ending}").write_bytes(gzip.compress(content, 1) if ending.endswith(".gz") else content)
     program = f"""
 import resource, sys, pandas, psutil
-import fedbus.cli.sites.site_start, fedbus.sites.examples.summaries
+import fedbus.cli.sites.join_options, fedbus.sites.process.start, fedbus.sites.examples.summaries
 limit = psutil.Process().memory_info().vms + 150_000_000
 resource.setrlimit(resource.RLIMIT_AS, (limit, limit))
 sys.argv[1:] = "site join --data bern{ending} --show".split()

@@ -12,7 +12,7 @@ import pytest
 
 import fedbus
 from benchmarks.peers.environments import PEERS
-from fedbus.cli.sites.site_start import read_node_config
+from fedbus.cli.sites.join_options import read_node_config
 from fedbus.own_code.source import code_digest
 from fedbus.sites.following.export import STATE_FILE
 from fedbus.sites.learner import SiteProblemError, SiteSetup

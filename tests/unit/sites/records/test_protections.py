@@ -15,11 +15,10 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.real_users import SiteRuns
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.cli.main import app
-from fedbus.cli.sites import site_start
 from fedbus.sites.approvals.audit_text import audit_lines
 from fedbus.sites.following.context import SiteContext
 from fedbus.sites.learner import SiteProblemError
-from fedbus.sites.process import service
+from fedbus.sites.process import service, terminal_log
 from fedbus.sites.records.audit import append_entry, entries_in
 from fedbus.sites.records.budget import Account, RowBudget
 from fedbus.sites.records.study_book import Request, StudyBook
@@ -70,7 +69,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCapt
 
     monkeypatch.setattr(service, "_introduce", introduce)
     monkeypatch.setattr(service, "_serve", serve)
-    monkeypatch.setattr(site_start, "print_logs", lambda: None)
+    monkeypatch.setattr(terminal_log, "print_logs", lambda: None)
     with caplog.at_level(logging.INFO, "fedbus.sites"):
         yield site
 
