@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 import textwrap
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated
 
@@ -37,8 +38,6 @@ _SMALL_CELLS_OF_PLAN = (
     "Sums over a few rows show what these rows have, and so do two sums that are only a few rows apart. A sum over a "
     "single row shows it exactly."
 )
-_TOO_LATE = "it is too late for --small-cells: the site has sent its refusal of {analyses}"
-_NEW_RUN = "ask the coordinator for a new run (fedbus run start --from {name}), and approve that with --small-cells"
 
 
 def studies(name: StudyName = "", out: Folder = Path()) -> None:
@@ -101,13 +100,21 @@ def refuse(name: StudyName, out: Folder = Path()) -> None:
 def _check_small_cells(book: StudyBook, request: Request) -> None:
     name = request.name
     if request.has_sent_refusal:
-        raise WrongUsageError(_TOO_LATE.format(analyses=request.at_stake), hint=_NEW_RUN.format(name=name))
+        raise _too_late(request)
     if request.small_cells is None:
         message = f"{name} has no small cells to approve: with differential privacy, a study has none"
         raise WrongUsageError(message, hint="leave --small-cells out, or wait until the site has read its data")
     if not book.has_shown_small_cells(request):
         message = f"you have not seen the small cells of {name}, so nothing was approved"
         raise WrongUsageError(message, hint=f"read them first: {book.command('studies', name)}")
+
+
+def _too_late(request: Request) -> WrongUsageError:
+    return WrongUsageError(
+        f"it is too late for --small-cells: the site has sent its refusal of {request.at_stake}",
+        hint=f"ask the coordinator for a new run (fedbus run start --from {request.name}), "
+        "and approve that with --small-cells",
+    )
 
 
 def _book_in(folder: Path) -> StudyBook:
@@ -160,48 +167,66 @@ def _decision(book: StudyBook, request: Request) -> str:
 
 def _print_study(book: StudyBook, request: Request) -> None:
     """Print a request in full, and record that the site's operator has seen this content."""
-    name = request.name
     state = "; ".join(filter(None, (f"decision: {_decision(book, request)}", request.progress)))
-    _print(f"{name} of {request.time:%Y-%m-%d %H:%M} UTC (content {request.digest[:SHOWN_DIGEST]}); {state}")
-    if request.replaces:
-        _print("note: it replaces other content of this name, or your site's options have changed")
-    # An approval covers a limited number of messages from the site. A renewal asks for more. For the summary, that
-    # means spending privacy budget on it a second time.
-    if request.renewals and name == SUMMARY:
-        _print("note: the site has paid for a summary before, and studies work without a new one")
-    elif request.renewals:
-        _print("note: it has had all the answers that you approved, and a new approval allows as many again")
-    for line in request.lines:
+    _print(f"{request.name} of {request.time:%Y-%m-%d %H:%M} UTC (content {request.digest[:SHOWN_DIGEST]}); {state}")
+    for line in (*_changes(request), *request.lines, *_own_findings(request)):
         _print(line)
-    for sentence in request.misfits:
-        _print(f"only you see this: {sentence}")
-    has_two_approvals = request.is_plan and bool(request.small_cells)
-    if has_two_approvals:
-        _print("small cells and nearly equal sets of rows; only you see these counts:")
-    for cell in request.small_cells or ():
-        _print(f"- {cell}" if request.is_plan else f"small cell, only you see the count: {cell}")
-    if name == SUMMARY:
+    if request.name == SUMMARY:
         for line in book.content_file(request).read_text("utf-8").split("\n"):
             typer.echo(one_line(_NOISY_COUNTS.sub("[counts with noise]", line)))
     typer.echo(f"every detail: {book.content_file(request)}")
     book.note_shown(request)
     if request.has_sent_refusal:
-        _print(f"{_TOO_LATE}; {_NEW_RUN}".format(analyses=request.at_stake, name=name))
-    if has_two_approvals and not (request.is_over or request.has_sent_refusal):
+        refusal = _too_late(request)
+        _print(f"{refusal.message}; {refusal.hint}")
+    if not request.is_over:
+        _print_choices(book, request)
+
+
+def _changes(request: Request) -> Iterator[str]:
+    """Yield why the operator is asked again under this name."""
+    if request.replaces:
+        yield "note: it replaces other content of this name, or your site's options have changed"
+    # An approval covers a limited number of messages from the site. A renewal asks for more. For the summary, that
+    # means spending privacy budget on it a second time.
+    if request.renewals and request.name == SUMMARY:
+        yield "note: the site has paid for a summary before, and studies work without a new one"
+    elif request.renewals:
+        yield "note: it has had all the answers that you approved, and a new approval allows as many again"
+
+
+def _own_findings(request: Request) -> Iterator[str]:
+    """Yield what the site has found in its rows for this request. The coordinator sees none of it."""
+    yield from (f"only you see this: {sentence}" for sentence in request.misfits)
+    if not request.small_cells:
+        return
+    if request.is_plan:
+        yield "small cells and nearly equal sets of rows; only you see these counts:"
+        yield from (f"- {cell}" for cell in request.small_cells)
+    else:
+        yield from (f"small cell, only you see the count: {cell}" for cell in request.small_cells)
+
+
+def _print_choices(book: StudyBook, request: Request) -> None:
+    """Print the decisions that are open to the operator, each with its command."""
+    approval = book.command("approve", request.name)
+    refusal = book.command("refuse", request.name)
+    if request.is_plan and request.small_cells and not request.has_sent_refusal:
         _print(_SMALL_CELLS_OF_PLAN)
-        typer.echo(f"to answer these analyses too: {book.command('approve', name)} --small-cells")
-        typer.echo(f"to refuse them for good, and answer the others: {book.command('approve', name)}")
-        typer.echo(f"to answer none: {book.command('refuse', name)}")
-    elif not request.is_over:
-        if book.verdict(request) == "approved":
-            typer.echo(f"to send nothing more: {book.command('refuse', name)}")
-        else:
-            typer.echo(f"to decide: {book.command('approve', name)}, or {book.command('refuse', name)}")
-        if request.small_cells and not request.is_plan:
-            _print(_SMALL_CELLS)
-            typer.echo(f"to allow that for this study only: {book.command('approve', name)} --small-cells")
-        elif request.small_cells is not None and not request.is_plan:
-            typer.echo(f"to send exact tables of scores too: {book.command('approve', name)} --small-cells")
+        typer.echo(f"to answer these analyses too: {approval} --small-cells")
+        typer.echo(f"to refuse them for good, and answer the others: {approval}")
+        typer.echo(f"to answer none: {refusal}")
+        return
+    if book.verdict(request) == "approved":
+        typer.echo(f"to send nothing more: {refusal}")
+    else:
+        typer.echo(f"to decide: {approval}, or {refusal}")
+    is_exact_fit = request.small_cells is not None and not request.is_plan
+    if is_exact_fit and request.small_cells:
+        _print(_SMALL_CELLS)
+        typer.echo(f"to allow that for this study only: {approval} --small-cells")
+    elif is_exact_fit:
+        typer.echo(f"to send exact tables of scores too: {approval} --small-cells")
 
 
 def _print_held_back(book: StudyBook) -> None:
