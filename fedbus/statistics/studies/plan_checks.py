@@ -129,7 +129,7 @@ def _entry_faults(entry: Entry) -> Iterator[str]:
         yield "has a factor with two equal levels"
     if isinstance(entry, BaselineEntry | CurvesEntry) and entry.by and not entry.by.levels:
         yield "is divided by a variable without levels"
-    if isinstance(entry, BaselineEntry | CurvesEntry) and (problem := _size_problem(entry)):
+    if isinstance(entry, BaselineEntry | CurvesEntry) and (problem := size_problem(entry)):
         yield f"is too large: {problem}"
     if isinstance(entry, CurvesEntry) and (entry.time.levels or not _may_be_binary(entry.event)):
         yield "needs a number as its time, and an event with two values"
@@ -178,7 +178,7 @@ def _term_faults(terms: Sequence[PlanTerm]) -> Iterator[str]:
         yield f"has more than {limits.MAX_MODEL_COEFFICIENTS} coefficients"
 
 
-def _size_problem(entry: BaselineEntry | CurvesEntry) -> str:
+def size_problem(entry: BaselineEntry | CurvesEntry) -> str:
     """Return the limit that an entry exceeds with what to do, or an empty text. It computes nothing of that size."""
     groups = len(group_names(entry.by))
     if not 1 <= groups <= limits.MAX_GROUPS:
