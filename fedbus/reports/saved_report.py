@@ -18,9 +18,8 @@ from fedbus.reports.content import RunReport
 from fedbus.reports.details import read_details
 from fedbus.reports.embedded_recording import recorded_to_view
 from fedbus.reports.paper_files import paper_files, paper_of
-from fedbus.reports.photo_files import PHOTO_FOLDER
 from fedbus.reports.tables import table_of
-from fedbus.reports.write import check_report_outputs, html_file, json_file, replace_report
+from fedbus.reports.write import PHOTO_FOLDER, check_report_outputs, html_file, json_file, replace_report
 from fedbus.result_tables.typed import as_csv
 from fedbus.runs.fit_result import refuse_study
 from fedbus.runs.lookup import RunSource, events_so_far

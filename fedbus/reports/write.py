@@ -1,8 +1,12 @@
-"""Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded."""
+"""Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded.
+
+The photos lie in a folder beside it, so that report.html shows them in place and carries none.
+"""
 
 from __future__ import annotations
 
 import base64
+import hashlib
 import os
 from collections.abc import Mapping, Sequence
 from html import escape
@@ -12,9 +16,11 @@ from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.bus.process.outputs import Output, together
 from fedbus.bus.process.systems import shell_word
 from fedbus.reports.content import RunReport
-from fedbus.reports.photo_files import PHOTO_FOLDER, with_files
-from fedbus.runs.views.photos import Photos
+from fedbus.runs.views.photos import Photo, Photos
 from fedbus.runs.views.user_statistics import UserSummary
+
+PHOTO_FOLDER = "report-photos"
+_NAME_CHARACTERS = 16
 
 REPORT_JSON = "report.json"
 REPORT_HTML = "report.html"
@@ -75,7 +81,7 @@ def html_file(
         return {}
     photo_files: dict[str, bytes] = {}
     if photos is not None:
-        photos, photo_files = with_files(photos)
+        photos, photo_files = _with_files(photos)
     page = render_html(VIEWER.read_text(encoding="utf-8"), title, runs, measured, photos, table, site, recording)
     return photo_files | {REPORT_HTML: page.encode()}
 
@@ -119,3 +125,26 @@ def _from_working_directory(path: Path) -> str:
     except ValueError:
         # On Windows, no relative path leads to another drive.
         return str(path)
+
+
+def _with_files(photos: Photos) -> tuple[Photos, dict[str, bytes]]:
+    """Return the photos with a relative path in place of each image, and the files by these paths."""
+    files = {}
+
+    def path_of(image: str, suffix: str) -> str:
+        content = base64.b64decode(image)
+        # With a name from the content, a report never shows the photos of another one's folder.
+        name = hashlib.sha256(content).hexdigest()[:_NAME_CHARACTERS]
+        path = f"{PHOTO_FOLDER}/{name}{suffix}"
+        files[path] = content
+        return path
+
+    def linked(photo: Photo) -> Photo:
+        return photo.model_copy(update={"image": path_of(photo.image, ".jpg")})
+
+    groups = [group.model_copy(update={"photos": tuple(map(linked, group.photos))}) for group in photos.groups]
+    correction = photos.correction
+    if correction is not None:
+        images = tuple(path_of(image, ".png") for image in correction.images)
+        correction = correction.model_copy(update={"photo": linked(correction.photo), "images": images})
+    return photos.model_copy(update={"groups": tuple(groups), "correction": correction}), files

@@ -98,11 +98,10 @@ class TableSum(FitSum):
     """The total of a round of a linear or additive model."""
 
     def _solve(self, total: Floats, parent: bytes, absent: Sequence[str], before: bytes | None) -> Solved:
-        from fedbus.statistics.fits.missing_ids import missing_ids
         from fedbus.statistics.fits.model import read_model
         from fedbus.statistics.fits.results.site_notes import with_site_notes, with_title_for_sites, with_warnings
         from fedbus.statistics.fits.run_fit import fit_of
-        from fedbus.statistics.fits.site_answers import label_conflicts, on_other_labels
+        from fedbus.statistics.fits.site_answers import label_conflicts, missing_ids, on_other_labels
         from fedbus.statistics.studies.differences import differences_among, stopping
 
         if np.abs(total).max() > LARGEST_TOTAL:

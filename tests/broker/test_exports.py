@@ -29,7 +29,7 @@ from fedbus.reports.exports.exporter import (
     exporter,
 )
 from fedbus.reports.exports.otel import CollectorError
-from fedbus.reports.exports.tracked_settings import settings
+from fedbus.reports.exports.tracked_values import settings
 from fedbus.reports.exports.trackers import TrackerRefusedError, TrackerUnavailableError
 from fedbus.reports.tables import table_of
 from fedbus.result_tables.typed import as_csv

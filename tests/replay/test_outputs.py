@@ -27,8 +27,7 @@ from fedbus.experiments.scores.reading import read_scores
 from fedbus.experiments.sweeps.result_files import write_tables
 from fedbus.experiments.sweeps.results import SweepResults
 from fedbus.experiments.sweeps.sweep_file import sweep_of
-from fedbus.reports.exports.tracked_settings import settings
-from fedbus.reports.exports.tracked_values import round_metrics
+from fedbus.reports.exports.tracked_values import round_metrics, settings
 from fedbus.reports.tables import TABLES, round_rows, table_of
 from fedbus.result_tables.typed import as_csv
 from fedbus.runs.views.run import RunView

@@ -24,8 +24,8 @@ from fedbus.dashboard.results.pooled_paper import pooled_paper
 from fedbus.models.export import write_model
 from fedbus.models.run_model import export_for_sites, fetched_model
 from fedbus.preparing.models.pretrained import all_pretrained
-from fedbus.reports.photo_files import PHOTO_FOLDER
 from fedbus.reports.saved_report import rounds_csv, save_report
+from fedbus.reports.write import PHOTO_FOLDER
 from fedbus.runs.lookup import CONNECT_S, RunUnknownError, find_run
 from fedbus.runs.models import ModelUnknownError
 

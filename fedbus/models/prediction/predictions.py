@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import batched
 from pathlib import Path
 from typing import NamedTuple
@@ -14,9 +15,11 @@ from fedbus.agents.core.schemas.fits import FITS
 from fedbus.artifacts.exported.session import ExportedSession
 from fedbus.artifacts.graph_names import ESTIMATE, LOGITS
 from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec, VectorSpec
-from fedbus.data.wording import Note
+from fedbus.bus.process.folder_listing import ListedPath
+from fedbus.data.file_access import files_below
+from fedbus.data.images.image_sources import ImageSource, image_file
+from fedbus.data.wording import Note, printable
 from fedbus.models.prediction.examples import Example, NewExamples, PredictionError
-from fedbus.models.prediction.files import files_of
 
 _ARCHIVES = (".zip", ".tar", ".tgz", ".gz", ".7z", ".rar")
 _NO_OUTPUT = "the model has no prediction, because a category is missing or unknown, or a number is extreme"
@@ -45,11 +48,11 @@ def read_new(source: Path, graph: Path, session: ExportedSession, note: Note, *,
         case ImageSpec() as model:
             from fedbus.models.prediction.photos import new_photos
 
-            return new_photos(files_of(source, leave_out=out), graph, model, note)
+            return new_photos(_files_of(source, leave_out=out), graph, model, note)
         case TextClassifierSpec() as model:
             from fedbus.models.prediction.texts import new_texts
 
-            return new_texts(source, files_of(source, leave_out=out), graph, model, note)
+            return new_texts(source, _files_of(source, leave_out=out), graph, model, note)
         case VectorSpec() as model:
             from fedbus.models.prediction.rows import new_rows
 
@@ -85,3 +88,15 @@ def _best_class(logits: NDArray[np.float32], classes: Sequence[str]) -> tuple[st
     best = int(logits.argmax())
     probability = 1 / np.exp(logits.astype(np.float64) - logits[best]).sum()
     return classes[best], f"{probability:.4f}"
+
+
+def _files_of(source: Path, *, leave_out: Path | None) -> list[ImageSource]:
+    """Return the files, named by their paths below a folder. ``leave_out`` is the file for the predictions."""
+    folder = source if source.is_dir() else source.parent
+    listed = files_below(source) if source.is_dir() else [ListedPath(source)]
+    own_file = leave_out.resolve() if leave_out else None
+    return [
+        ImageSource(printable(path.relative_to(folder).as_posix()), None, partial(image_file, path, problem))
+        for path, problem in listed
+        if own_file is None or path.name != own_file.name or path.resolve() != own_file
+    ]

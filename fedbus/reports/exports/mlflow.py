@@ -19,8 +19,7 @@ from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.temporary_folders import work_folder
 from fedbus.bus.process.usage_reports import command_without_reports
 from fedbus.reports.content import RoundReport
-from fedbus.reports.exports.tracked_settings import settings
-from fedbus.reports.exports.tracked_values import round_metrics, time_of
+from fedbus.reports.exports.tracked_values import round_metrics, settings, time_of
 from fedbus.reports.exports.trackers import TrackerRefusedError, connect_directly, errors_of
 from fedbus.runs.views.run import RunView
 

@@ -11,8 +11,7 @@ from typing import Any
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.reports.content import RoundReport
-from fedbus.reports.exports.tracked_settings import settings
-from fedbus.reports.exports.tracked_values import round_metrics, time_of
+from fedbus.reports.exports.tracked_values import round_metrics, settings, time_of
 from fedbus.runs.views.run import RunView
 
 EXTRA = "fedbus[tensorboard]"

@@ -17,8 +17,7 @@ from pathlib import Path
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.usage_reports import command_without_reports
 from fedbus.reports.content import RoundReport
-from fedbus.reports.exports.tracked_settings import settings
-from fedbus.reports.exports.tracked_values import round_metrics
+from fedbus.reports.exports.tracked_values import round_metrics, settings
 from fedbus.reports.exports.trackers import ExportOccupiedError, causes_of, errors_of
 from fedbus.runs.views.run import RunView
 

@@ -1,4 +1,4 @@
-"""Find what only the coordinator can know about how the sites have read their tables."""
+"""Compare the sites' answers, for what only the coordinator can know: do they agree in value labels and in ids?"""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from itertools import chain
 
 from fedbus.agents.core.schemas.fits import FitAnswer, Remark
 from fedbus.data.tables.label_meanings import digest_of
+from fedbus.data.tables.questions import WORDINGS
 from fedbus.data.wording import quoted, some_of
+
+_SHOWN_SITES = 5
 
 _SHOWN_NAMES = 20
 Answers = Mapping[str, FitAnswer | None]
@@ -49,3 +52,20 @@ def label_conflicts(answers: Answers, *, in_plan: bool) -> dict[str, str]:
             remark = Remark(kind="unfit", column=column, question="labels")
             reasons[column] = f"At {first}, {remark.cause(0)} than at {second}. {remark.answer(in_plan=in_plan)}"
     return reasons
+
+
+def missing_ids(answers: Mapping[str, FitAnswer], outcome: str, *, is_clustered: bool, in_plan: bool) -> str:
+    """Return the refusal if a site may have persons with several rows but cannot tell them apart, or an empty text.
+
+    ``is_clustered`` says that persons recur at some site, which makes them likely at the others. The analyst settles
+    the doubt at the column ``outcome``.
+    """
+    doubtful = {"guessed"}
+    if is_clustered:
+        doubtful.add("none")
+        # Beside the others' `patient_id`, a mere `id` may number the visits.
+        if not any(answer.counts_persons and answer.ids == "plain" for answer in answers.values()):
+            doubtful.add("plain")
+    without_repeats = {site: answer.ids for site, answer in answers.items() if not answer.counts_persons}
+    sites = sorted(site for site, ids in without_repeats.items() if ids in doubtful)
+    return WORDINGS["single_rows"].in_full(outcome, some_of(sites, _SHOWN_SITES), in_plan=in_plan) if sites else ""

@@ -6,9 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from fedbus.agents.core.schemas.fits import Remark, RemarkKind
 from fedbus.data.wording import number_of, one_line, some_of
-from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.results.site_notes import remarked_columns
-from fedbus.statistics.fits.site_answers import label_conflicts, on_other_labels
+from fedbus.statistics.fits.site_answers import label_conflicts, missing_ids, on_other_labels
 from fedbus.statistics.studies.descriptions.curves import without_tests
 from fedbus.statistics.studies.differences import differences_in, stopped_columns
 from fedbus.statistics.studies.doubts import doubts_in_words, is_among

@@ -24,7 +24,7 @@ from fedbus.reports.build import build_report
 from fedbus.reports.content import LabelsReport
 from fedbus.reports.exports.tracked_values import round_metrics
 from fedbus.reports.tables import round_rows, table_of
-from fedbus.reports.text.labels import labels_in_a_line
+from fedbus.reports.text.agreement import labels_in_a_line
 from fedbus.reports.text.rare_classes import rare_classes_summary
 from fedbus.reports.text.results import cost_in_words, results_in_words
 from fedbus.reports.text.rounds import duration, summary_table

@@ -1,4 +1,8 @@
-"""Model the time until an event by Cox's regression. ``fits/survival.py`` has its arithmetic."""
+"""Model the time until an event by Cox's regression.
+
+A contributor's rows are one stratum with its own baseline hazard, so no risk set spans two sites, and the server can
+add up their derivatives. ``rows.labels`` are the times.
+"""
 
 from __future__ import annotations
 
@@ -15,22 +19,83 @@ from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.task_type_names import SURVIVAL
 from fedbus.data.tables.schema import EVENT, TableSchema
 from fedbus.data.wording import number_of, quoted
-from fedbus.statistics.fits import survival
+from fedbus.statistics.fits.basis import Basis
 from fedbus.statistics.fits.description import Description
 from fedbus.statistics.fits.families.family import WALD_TESTS, ExportedOutput, Family, FamilyRefusal, Titles
 from fedbus.statistics.fits.formula import LABEL, Formula, Rows
 from fedbus.statistics.fits.likelihoods.concordance import concordance
+from fedbus.statistics.fits.likelihoods.derivatives import Derivatives
+from fedbus.statistics.fits.likelihoods.risk_sets import PartialLikelihood, RiskSets, relative_log_risks
+from fedbus.statistics.fits.likelihoods.row_support import Support
 from fedbus.statistics.fits.model import TableModel
+
+
+def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
+    """Return the deviance, gradient and Hessian of the partial likelihood, with Efron's method for ties.
+
+    The rows' weights are also added to ``support``.
+    """
+    if not rows.outcome(EVENT).any():
+        return Derivatives.zeros(len(coefficients))
+    sets = RiskSets(rows.labels, rows.outcome(EVENT), np.arange(len(rows)))
+    predictors = basis.predictors(rows, coefficients)
+    likelihood = PartialLikelihood(sets, predictors[0])
+    support.add(likelihood.expected_events[None], predictors[:, sets.order], rows.persons[sets.order])
+    return likelihood.derivatives(lambda block: basis.design(rows[block]), basis.width)
+
+
+def cox_scores(rows: Rows, basis: Basis, coefficients: Floats) -> Iterator[Floats]:
+    """Yield for each coefficient the rows' score residuals."""
+    if not rows.outcome(EVENT).any():
+        yield from np.zeros((basis.width, len(rows)))
+        return
+    design = basis.design(rows)
+    sets = RiskSets(rows.labels, rows.outcome(EVENT), np.arange(len(rows)))
+    likelihood = PartialLikelihood(sets, coefficients @ design)
+    positions = sets.order.argsort()
+    for column in design:
+        yield likelihood.score_residuals(column)[positions]
+
+
+def horizon_of(formula: Formula) -> float:
+    """Return the *horizon*, the time at which predicted and observed probabilities of an event are compared.
+
+    It is the mean time in the formula's description of the label, rounded to two significant digits.
+    """
+    return float(f"{formula.label.centre:.2g}")
+
+
+def predicted_risks(predictors: Floats, training: Rows, training_predictors: Floats) -> Floats:
+    """Return the probability of an event until the horizon, with Breslow's baseline hazard of the training rows.
+
+    ``predictors`` belong to the rows to predict, and ``training_predictors`` to the training rows.
+    """
+    highest = training_predictors.max()
+    baseline = _hazards_until_horizon(training, np.exp(relative_log_risks(training_predictors, highest))).sum()
+    return np.asarray(-np.expm1(-baseline * np.exp(relative_log_risks(predictors, highest))))
+
+
+def observed_risk(rows: Rows) -> float:
+    """Return the Kaplan-Meier estimate of the probability of an event until the horizon."""
+    return 1 - float(np.prod(1 - _hazards_until_horizon(rows, np.ones(len(rows)))))
+
+
+def _hazards_until_horizon(rows: Rows, risks: Floats) -> Floats:
+    """Return for each distinct time up to the horizon its number of events, divided by the sum of its risk set."""
+    times, time_of_row = np.unique(rows.labels, return_inverse=True)
+    at_risk = np.bincount(time_of_row, risks)[::-1].cumsum()[::-1]
+    hazards = np.bincount(time_of_row, rows.outcome(EVENT)) / at_risk
+    return np.asarray(hazards[times <= horizon_of(rows.formula)])
 
 
 def _have_early_event(rows: Rows) -> Mask:
     """Return which rows have the event by the time for which the calibration compares risks."""
-    return (rows.outcome(EVENT) > 0) & (rows.labels <= survival.horizon_of(rows.formula))
+    return (rows.outcome(EVENT) > 0) & (rows.labels <= horizon_of(rows.formula))
 
 
 class _Cox(Family):
-    derivatives = staticmethod(survival.cox_derivatives)
-    scores = staticmethod(survival.cox_scores)
+    derivatives = staticmethod(cox_derivatives)
+    scores = staticmethod(cox_scores)
 
     def predictions(self, model: TableModel, rows: Rows) -> Floats:
         return model.predictors(rows).ravel()
@@ -43,15 +108,15 @@ class _Cox(Family):
         return bool(are_small(rows.persons.counts(_have_early_event(rows).astype(np.int64)), minimum).any())
 
     def calibration(self, model: TableModel, rows: Rows, training: Rows, min_count: int) -> Iterator[CalibrationGroup]:
-        risks = survival.predicted_risks(self.predictions(model, rows), training, self.predictions(model, training))
+        risks = predicted_risks(self.predictions(model, rows), training, self.predictions(model, training))
         has_event = _have_early_event(rows)
         return calibration_groups(
-            risks, lambda group: survival.observed_risk(rows[group]), min_count, 0, has_event, rows.persons
+            risks, lambda group: observed_risk(rows[group]), min_count, 0, has_event, rows.persons
         )
 
     def titles(self, formula: Formula) -> Titles:
         event = formula.outcomes[EVENT].name
-        predicts = f"risk of {event} until {formula.label.name} = {survival.horizon_of(formula):g}"
+        predicts = f"risk of {event} until {formula.label.name} = {horizon_of(formula):g}"
         return Titles("Cox regression", f"models the time until {quoted(event)} is 1 or yes", predicts)
 
     def method(self, description: Description) -> str:

@@ -10,7 +10,7 @@ import pytest
 
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.reports.exports.exporter import exporter, settled
-from fedbus.reports.exports.tracked_settings import settings
+from fedbus.reports.exports.tracked_values import settings
 from fedbus.reports.exports.trackers import ExportOccupiedError, TrackerRefusedError
 from fedbus.reports.exports.wandb import START_TIME_KEY
 from tests.support.exporting import export, foreign, view_of

@@ -10,7 +10,7 @@ from fedbus.agents.core.learning.rivals import ranked_of, restricted_accuracy
 from fedbus.agents.core.learning.scores import predicted_classes
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.reports.content import LabelsReport
-from fedbus.reports.text.labels import labels_in_a_line
+from fedbus.reports.text.agreement import labels_in_a_line
 from fedbus.runs.views.comparison import gains_in_words, shortfall_of
 from fedbus.runs.views.label_doubts import label_doubts
 from tests.vectors.comparisons import CASES

@@ -6,9 +6,8 @@ import pytest
 
 from fedbus.agents.core.schemas.fits import CodedLabels, FitAnswer, Remark
 from fedbus.data.tables.label_meanings import digest_of
-from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.results.site_notes import remarked_columns
-from fedbus.statistics.fits.site_answers import label_conflicts, on_other_labels
+from fedbus.statistics.fits.site_answers import label_conflicts, missing_ids, on_other_labels
 
 
 @pytest.mark.parametrize(

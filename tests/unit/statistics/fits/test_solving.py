@@ -23,6 +23,7 @@ from fedbus.data.person_counts import UNKNOWN, Persons
 from fedbus.statistics.fits import basis
 from fedbus.statistics.fits.clusters import cluster_correction, clusters_of, sandwich, score_products
 from fedbus.statistics.fits.families import family_of
+from fedbus.statistics.fits.families.cox import observed_risk, predicted_risks
 from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.interface import FitFailedError, SumsTooLargeError, as_integers
 from fedbus.statistics.fits.knots import counts_on, grid_of, knots_of
@@ -36,7 +37,6 @@ from fedbus.statistics.fits.newton import newton_step
 from fedbus.statistics.fits.registry import fit_named
 from fedbus.statistics.fits.results.effects import usual_step
 from fedbus.statistics.fits.smoothing import Penalties
-from fedbus.statistics.fits.survival import observed_risk, predicted_risks
 from fedbus.statistics.fits.table_fit import TableFit
 
 ILL = Variable(name="ill", levels=("no", "yes"))

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from fedbus.replays.study_numbers import have_same_numbers
+from fedbus.replays.dry_run import have_same_numbers
 from fedbus.result_tables.text import NONE
 from fedbus.statistics import estimate_text
 from fedbus.statistics.estimate_text import Interval

@@ -18,8 +18,8 @@ from fedbus.statistics.fits.formula import Formula, Rows, Variable
 from fedbus.statistics.fits.likelihoods.row_terms import class_intercepts, logistic_terms
 from fedbus.statistics.fits.linear import LinearFit
 from fedbus.statistics.fits.local import derivatives_at, without_held_out
-from fedbus.statistics.fits.missing_ids import missing_ids
 from fedbus.statistics.fits.model import TableModel, read_model
+from fedbus.statistics.fits.site_answers import missing_ids
 from fedbus.statistics.paper.document import Paper
 from fedbus.statistics.paper.terminal import study_summary
 from tests.unit.sites.statistics.fits.test_exact_fits import agreed, edit, fit, refusal, sites
