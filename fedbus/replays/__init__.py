@@ -5,9 +5,9 @@ but needs only the recording with the run's events and objects, and no broker, b
 aggregation needs no secret either: its helpers publish the sum of the clients' masks, and the recording has that.
 
 Each agent has a replay class, whose ``check`` gets every event in order and adds its differences to one ``Replay``.
-Read ``replay_run`` below first, which combines these classes. Then open ``outcome.py``, and ``rounds.py`` for the
-aggregator. The others are in ``dispatching.py``, ``single_events.py`` (the gateway), ``labelling.py``, ``helpers.py``,
-and ``evaluations.py`` and ``pooling.py`` (the evaluator). What only old recordings need is in ``earlier_rules.py``.
+Open ``replay.py`` first, which combines these classes, and then ``rounds.py`` for the aggregator. ``verify.py`` also
+looks for missing events and objects, and ``what_if.py`` aggregates the recorded updates anew. A *summary* is a
+recording without the updates. What only old recordings need is in ``earlier_rules.py``.
 
 A ``check`` that returns an ``EventOrReason`` gives the event that the agent's rules demand in place of the recorded
 one, or the reason why they demand none. If it cannot judge an event, it returns the very payload that it got.

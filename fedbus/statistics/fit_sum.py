@@ -24,7 +24,7 @@ _NOT_FROM_ROWS = "the sums of the round cannot come from rows, so a site has sen
 
 @dataclass(frozen=True)
 class SolvedRound:
-    """The ``NewModel`` of a fit."""
+    """What a fit has made of a round's total, as the ``NewModel`` that the aggregator stores and publishes."""
 
     solved: Solved
 

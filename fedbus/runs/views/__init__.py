@@ -5,11 +5,4 @@ A view is built by *folding*: its ``fold`` method applies the run's events one b
 
 An update *counts* while it is due to go into its round's model. A *doubt* is a sentence beside a score that gives a
 reason to distrust it.
-
-The files by subject:
-
-- State: ``round.py``, ``real_user.py``, ``visitors.py``.
-- Results: ``doubts.py``, ``user_results.py``, ``privacy.py``.
-- Runs with a labeller: ``agreement.py``, ``comparison.py``, ``label_doubts.py``.
-- Times and bytes: ``pace.py``, ``pauses.py``, ``steps.py``, ``round_profile.py``, ``spans.py``, ``cost.py``.
 """

@@ -14,14 +14,5 @@ step whose sums would rest on so few rows that they reveal them.
 A *contributor* is a site or a simulated user. The *formula* lists a fit's covariates and outcome. A *term* makes the
 columns of the design matrix for one covariate, and the *basis* is the intercept with all terms.
 
-The files by subject:
-
-- The model: ``formula.py``, ``basis.py``, ``model.py``, and the likelihoods in ``families/``.
-- The sums: ``contributor.py``, ``description.py``, ``step_sums.py``, ``derivatives.py``, ``row_terms.py``,
-  ``risk_sets.py``, ``row_support.py``.
-- Rows that are not independent: ``site_intercepts.py``, ``clusters.py``.
-- Solving: ``linear.py``, ``additive.py``, ``newton.py``, ``knots.py``, ``smoothing.py``.
-- The result: ``effects.py``, ``notes.py``, ``failures.py``, and for a site's scores ``local.py``.
-- A minimum of rows for the total: ``shared_minimum.py``, ``total_counts.py``, ``merging_additive.py``.
-- Differential privacy: ``noisy/``, ``noisy_schedule.py``, ``noisy_state.py``.
+``noisy/`` and ``shared_minimum/`` are two variants of a fit, and ``run_fit.py`` chooses the one that a run needs.
 """

@@ -44,7 +44,7 @@ class StudyOutcome(Frozen):
 
 
 class SolvedStudy(NamedTuple):
-    """A ``StudyEnd`` whose result is not stored yet."""
+    """A study's result with its numbers of analyses. Once the result is stored, it becomes a ``StudyEnd``."""
 
     result: StudyOutcome
     analyses: int

@@ -45,7 +45,7 @@ class LinearFit(TableFit):
     def at_sites(self, config: RunConfig, answers: Collection[FitAnswer]) -> TableFit:
         """Adjust for the site unless masks hide its sums, and cluster the errors if persons recur at any site."""
         can_adjust = config.protection is None and len(config.sites) > 1 and len(answers) > 0
-        # A run that b24d00ce7 has left open goes on with a shared intercept, unless its sites have joined again.
+        # Answers of an earlier version keep an open run at a shared intercept, until its sites have joined again.
         return LinearFit(
             has_site_intercepts=can_adjust and all(answer.stops_for_doubts for answer in answers),
             is_clustered=any(answer.has_clusters for answer in answers),

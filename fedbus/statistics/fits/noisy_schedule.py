@@ -27,7 +27,7 @@ _LATE_STEPS = 10
 
 
 class Stage(NamedTuple):
-    """A round of the schedule."""
+    """One round: the kind of sums that it asks for, and the share of the whole budget that they cost."""
 
     kind: Kind
     share: float

@@ -61,7 +61,7 @@ def _weighted(matrices: Mapping[str, Floats], weights: Weights) -> Floats:
 
 
 class Penalties:
-    """The penalties of a model, by name."""
+    """The penalty matrices of one model's basis. They are fixed, and only their weights change between steps."""
 
     def __init__(self, model: TableModel) -> None:
         assert model.basis is not None

@@ -52,7 +52,7 @@ Where = Annotated[
 
 
 class Section(BaseModel):
-    """A table of the file."""
+    """A TOML table of the plan's file. It is strict: a number in quotes is a mistake."""
 
     model_config = ConfigDict(strict=True, frozen=True, allow_inf_nan=False)
 
@@ -105,7 +105,7 @@ class AnalysisSection(Section):
 
 
 class BaselineSection(AnalysisSection):
-    """``[baseline]``."""
+    """``[baseline]``: the table that describes the patients, in the groups of ``by``."""
 
     by: str | None = Field(None, description='one variable, such as "arm"')
     columns: Annotated[list[str], BeforeValidator(_as_list)] = Field(
@@ -123,13 +123,13 @@ class RegressionSection(AnalysisSection):
 
 
 class ModelSection(RegressionSection):
-    """``[models.NAME]``."""
+    """``[models.NAME]``: a regression to fit. ``by_site`` also compares one term between the sites."""
 
     by_site: str | None = Field(None, description='one term of the formula, such as "arm"')
 
 
 class ValidationSection(RegressionSection):
-    """``[validations.NAME]``."""
+    """``[validations.NAME]``: given coefficients, whose predictions are scored on the sites' rows."""
 
     coefficients: Annotated[dict[str, float] | str, BeforeValidator(_undotted)] = Field(
         description='numbers such as { "(Intercept)" = -5.1, age = 0.04 }, or the path of a coefficients.csv'
@@ -138,7 +138,7 @@ class ValidationSection(RegressionSection):
 
 
 class CurvesSection(AnalysisSection):
-    """``[curves.NAME]``."""
+    """``[curves.NAME]``: survival curves, on a grid of times that all sites share."""
 
     formula: str = Field(description='a text such as "Surv(days, died) ~ arm"')
     every: float = Field(gt=0, description="a positive number without quotes: the time between two points")

@@ -99,7 +99,7 @@ def varies(expression: Expression) -> bool:
 
 
 class Splitter:
-    """Takes expressions apart on one site's rows."""
+    """Finds the splits and the summed parts of expressions, with the rows of one site that each concerns."""
 
     def __init__(self, frame: Frame, columns: Mapping[str, DeclaredColumn]) -> None:
         self._frame = frame

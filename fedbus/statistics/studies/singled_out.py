@@ -93,7 +93,7 @@ class Computed(NamedTuple):
 
 
 class Inspection:
-    """The expressions of one analysis on one site's rows."""
+    """Counts whom the criteria and computed variables of one analysis single out among one site's rows."""
 
     def __init__(self, analysis: Analysis[Any, Any], part: Part[Any]) -> None:
         self._analysis = analysis
@@ -219,7 +219,7 @@ def comparisons(
 
 
 class SharedCounts:
-    """Judges these counts in the total of all sites."""
+    """Judges the counts of all inspections in the total of all sites, which send them in one fixed order."""
 
     def __init__(self, analyses: Sequence[Analysis[Any, Any]]) -> None:
         self._analyses = analyses

@@ -49,7 +49,7 @@ class _Band(Frozen):
 
 
 class CalibrationState(Frozen):
-    """After its only round, it has the bands with rows."""
+    """What a calibration keeps: the bands of predicted risk that have rows, or None before its only round."""
 
     bands: tuple[_Band, ...] | None = None
 

@@ -69,7 +69,7 @@ def _strata(rows: RegressionRows, *, is_crude: bool) -> Iterator[RiskSets]:
 
 
 class Evaluation(ABC):
-    """A likelihood at some coefficients."""
+    """A likelihood on one site's rows at fixed coefficients, from which the sums of a round follow."""
 
     def __init__(self, rows: RegressionRows, design: Floats, predictors: Floats, weights: Floats) -> None:
         self._rows = rows
