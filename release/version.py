@@ -2,7 +2,10 @@
 
 A commit with the tag ``v1.2.0`` has the version ``1.2.0``. Any other commit is a step towards the next release, and has
 a version such as ``1.3.0.dev20270309120000+gca7a23350``, with its time in UTC and its hash. A count of commits would be
-wrong in a shallow clone (ADR 67).
+wrong in a shallow clone. This module reads git itself, because setuptools-scm gives a scheme only the day of a commit.
+
+A shallow clone sees no earlier tag. So the first commit after a tag has to raise ``next-release``, or its version there
+is below the release.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
-"""Pack the wheel ``fedbus-site`` from the files of the installed fedbus (ADR 65).
+"""Pack the wheel ``fedbus-site`` from the files of the installed fedbus.
 
 The gateway serves this wheel to invited sites, and ``make release`` puts it into a release. The same version of fedbus
 gives the same bytes on every machine. So a site can compare its coordinator's SHA-256 with that of the release.
+
+Anybody who reaches a gateway can download these modules, including the operator's changes to them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Declare the JetStream streams of the bus, and bring a broker's streams into this state.
 
-Streams of other applications on the same broker are never changed (``is_ours``).
+Streams of other applications on the same broker are never changed (``is_ours``), even if they have one of our names. A
+prefix would avoid such clashes, but subjects are part of the permissions, and of the protocol with other programs.
+Separate accounts isolate applications completely.
 
 Only the operator's login may create or update streams. Agents wait for the operator if one is missing or outdated.
 """

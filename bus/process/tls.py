@@ -1,4 +1,7 @@
-"""Check the certificates of servers in the same way on every version of Python."""
+"""Check the certificates of servers in the same way on every version of Python.
+
+The package truststore would report other error codes than OpenSSL, and fails under Wine with an authority from a file.
+"""
 
 from __future__ import annotations
 

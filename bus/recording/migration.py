@@ -2,6 +2,10 @@
 
 Events are upgraded one format at a time. If a change makes old events unreadable, increase ``FORMAT`` and add the
 conversion from the previous format to ``Payload.UPGRADES`` of the event.
+
+Objects are never upgraded, because their digest identifies them. If results gain a figure, views add it in
+``fedbus.runs.views.migration``. If an agent's rule changes, ``fedbus.replays.earlier_rules`` keeps the old one. A new
+recording can contain the old events of a store, so both go by the events, and not by the format.
 """
 
 from __future__ import annotations

@@ -10,6 +10,9 @@ The event stays in the event stream and is never written again. The DLQ has up t
 
 Each step is a single write, and the worker acknowledges the request last. If it dies before that, the request is
 delivered again.
+
+A durable consumer never delivers a terminated event again, and resetting it would repeat all later events. Moving the
+dead letter to another queue would take two writes, and a crash between them would lose or duplicate it.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The *trusted head* is computed from the trusted examples alone. The *gate* (``doubted``) leaves out the parts whose
 label that head finds implausible. Besides, the weight of each update is limited.
+
+The trusted head never learns, so that nobody can move it. Runs without a gate do not limit weights, because each honest
+answer would then count less. In them, crafted sums can ruin the model until the operator takes them out.
 """
 
 from __future__ import annotations

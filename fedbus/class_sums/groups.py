@@ -2,6 +2,10 @@
 
 A photo stays in its first group for ever. So all that a site sends, and every difference of two updates, is made of
 the same few means, from which no single photo's features follow.
+
+Sums of the photos themselves would not do, because the Gram matrix of a few hundred photos spans their features
+exactly. Leaving out rare classes hides none of that, and noise would be larger than the sums of a hundred photos.
+Groups that followed the labels would gain little, and the difference of two groupings can be a single photo.
 """
 
 from __future__ import annotations

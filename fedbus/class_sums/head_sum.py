@@ -2,6 +2,9 @@
 
 Updates are fixed-point integers, in which ``UNIT`` stands for 1. Each example's features have the length 1, so sums
 that are too large for their counts are *impossible*, and must come from a faulty or hostile client.
+
+A visitor has one to three examples. Averaging the training steps of such users would learn new classes far more slowly
+than these sums do.
 """
 
 from __future__ import annotations

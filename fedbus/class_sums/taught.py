@@ -6,6 +6,8 @@ Means of groups blur rare classes, so the head adds the logits of three parts:
 - **A discriminant analysis** fits the classes to these photos, also without any label.
 - **A ridge regression** of the groups' class shares separates classes that share groups, where the teacher fails.
 
+The review's *trust* cannot weigh the teacher here, because it stays high if the teacher's mistakes are systematic.
+
 ``python -m benchmarks.labels.sites`` measures the result.
 """
 

@@ -1,6 +1,9 @@
 """Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded.
 
 The photos lie in a folder beside it, so that report.html shows them in place and carries none.
+
+A separate page would have to repeat every diagram of the dashboard. In return, report.html needs JavaScript, and
+writing it needs the built dashboard.
 """
 
 from __future__ import annotations

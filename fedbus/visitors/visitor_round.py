@@ -2,6 +2,9 @@
 
 Nobody knows when visitors come, so the round waits without a deadline. Visitors are anonymous, so it trusts nobody's
 number of examples.
+
+A round that fails because of a visitor or a helper is dropped with its updates, and the run goes on. Continuing in a
+fork would need another token in every page. The server cannot tell whether a visitor repeats old examples.
 """
 
 from __future__ import annotations
@@ -17,7 +20,9 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
 WEIGHT_FACTOR = 2
-"""No update weighs more than this multiple of its round's median number of examples."""
+"""No update weighs more than this multiple of its round's median number of examples.
+
+Most visitors have one or two examples, so a fixed limit such as 20 would give a liar the majority."""
 
 
 @dataclass

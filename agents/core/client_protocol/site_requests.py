@@ -2,7 +2,8 @@
 
 An owner is there for a few minutes, and wants a model from the labels that she has just given. So her site can request
 a round. Only it gets a task, because the latest sums of the others stand. Masks cancel only within their round, and a
-larger quorum needs other sites too, so such runs have an ordinary round instead.
+larger quorum needs other sites too, so such runs have an ordinary round instead. Keeping her sums outside of rounds
+would need new events, and would give her no model during her visit.
 
 A run ends with its last round. Each site therefore has a share of the rounds, and the last ones are the coordinator's.
 """

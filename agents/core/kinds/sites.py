@@ -1,4 +1,8 @@
-"""Define the population of sites: a few invited organisations that keep their examples."""
+"""Define the population of sites: a few invited organisations that keep their examples.
+
+A round gives a task to each selected site, whether it has joined or not. So a plan does not depend on timing, and a
+site that reads its data slowly does not miss the first round.
+"""
 
 from __future__ import annotations
 

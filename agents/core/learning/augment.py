@@ -1,5 +1,8 @@
 """Image augmentation in integer arithmetic, so that Python and the browser compute the same pixels, bit for bit.
 
+Floats would not do, because sines, powers and even rounding differ between engines. A random number depends only on its
+position, so a task can be split, resumed and repeated.
+
 The rules for copy ``c`` (1, 2, …; copy 0 is the original) of image ``i`` in the user's dataset, with a task's seed. The
 image has width W and height H. The ``AugmentationSpec`` has the limits of the changes. It also has tables of
 fixed-point numbers with 16 fractional bits.

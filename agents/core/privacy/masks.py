@@ -5,6 +5,10 @@ as ``round(value * 2**32)``, and three numbers of a ``UserReport``. Masks are ad
 are those of ``FixedPointSum`` for the weight 1, so a sum without noise has the bits of a plain run.
 
 Clients send ``blank_metrics`` openly, because real metrics would bypass the masks.
+
+Helpers hold the masks so that a client uploads only once. If clients agreed on masks among themselves, as in SecAgg+
+(Bell et al. 2020), they would need four exchanges, and tabs close at any time. Prio3 needs one upload and proves its
+norm, but takes 30 times the bytes.
 """
 
 from __future__ import annotations

@@ -8,6 +8,8 @@ A round goes through these steps:
 2. Valid updates go into ``counted``, by user. One leaves it again if the aggregator rejects its bytes.
 3. ``decide`` returns ``round.closed``, with the sequence of the last update that counts.
 4. That event comes back through ``fold``. Only now is the round closed, so more updates may have arrived meanwhile.
+
+Users get new tasks only with a new model, so some clients wait for a moment after each one.
 """
 
 from __future__ import annotations

@@ -11,6 +11,9 @@ the learning rate, if norms decay with it. With a pretrained model, such a user 
 trains on more misclassified examples than the others, which raises its limit.
 
 Directions do not help. The only user with a rare class points against the others, as a reversed update does.
+Nor does the test loss, which an honest update can raise more than a reversed one.
+
+Outliers are left out only when the round closes. Doing so earlier would fail a round that waits for all updates.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The term "server update" is that of Reddi et al., Adaptive Federated Optimization (2021, arXiv 2003.00295). A strategy
 can be the user's own code, so its result is checked, and its errors name it.
+
+The strategy's state is one object, which ``model.published`` and the next ``round.planned`` name. So a round's model
+depends only on its plan and its updates.
 """
 
 from __future__ import annotations

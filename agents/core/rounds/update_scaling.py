@@ -1,6 +1,11 @@
 """Decide how much the server scales an update down before adding it, because it is too large or stale.
 
 The factors follow from the events alone, so every reader of the stream gets the same model.
+
+A round's median norm is known only when it closes. So updates are summed as they arrive, and the large ones are then
+subtracted and added again, scaled down. The previous round's median would avoid that, but leave the first round open.
+
+Clipping is off by default, because published methods do not clip. If users differ much, it hits those who learn most.
 """
 
 from __future__ import annotations

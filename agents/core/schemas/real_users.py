@@ -16,7 +16,9 @@ from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, optional
 
 MAX_WEIGHT = 1_000_000
-"""Largest weight of a real user's update. A user with more examples trains on all, and counts as that many."""
+"""Largest weight of a real user's update. A user with more examples trains on all, and counts as that many.
+
+The limit bounds a round's integer sum before any user has declared its size."""
 MAX_CELLS = 100_000
 """Most cells of a confusion matrix that are not 0."""
 MAX_SITE_BYTES = 4 << 20

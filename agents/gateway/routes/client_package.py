@@ -3,6 +3,9 @@
 The dashboard's build writes the package's description, types and licences to its subfolder ``package``. The scripts and
 binaries stay one level up, because the dashboard needs the same binaries. ``files`` in ``package.json`` names them, and
 this module collects them from both places.
+
+A gateway accepts only clients of its own protocol version, so each serves the package itself. A page that imports it
+from there trusts the gateway with all of the page's data.
 """
 
 from __future__ import annotations

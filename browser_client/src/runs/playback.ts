@@ -3,7 +3,7 @@
  *
  * The gateway's feed or a recording calls `push`. Each event is added once and in order, even if it arrives again after
  * a reconnect. `work` then parses the events and applies them to the view, in slices that keep the dashboard
- * responsive.
+ * responsive. To show an earlier time, it applies the events again, which is fast enough to need no snapshots.
  *
  * A position counts the events of this run, unlike a sequence, which counts those of all runs.
  */

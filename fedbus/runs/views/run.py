@@ -4,6 +4,9 @@ Use ``RunView.of(events)`` for stored events, or pass each new event to ``fold``
 
 This module reads no clock. ``browser_client/src/runs/run_view.ts`` implements the same view for the dashboard, and
 ``tests/vectors/run_views.json`` has the expected results for both.
+
+Commands and reports take a run's state only from here. If each computed its own, they would disagree on which updates
+count.
 """
 
 from __future__ import annotations

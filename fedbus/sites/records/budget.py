@@ -3,6 +3,8 @@
 The ledger counts in costs, and converts them to ε only for people (``row_budget``). With secure aggregation, several
 sites can *share* the noise, so that each adds only a part. They then rely on each other, and on the helper that unmasks
 their sum.
+
+A budget for each row's content, in place of the folder's, would begin again whenever a cell is corrected.
 """
 
 from __future__ import annotations

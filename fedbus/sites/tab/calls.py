@@ -1,6 +1,9 @@
 """The entry of Python in a tab. Each call takes and returns JSON and buffers, whose numbers are little-endian.
 
 The result is ``{"answer": …}``, or ``{"refusal": …}`` for what the owner has to know. Mistakes of the page raise.
+
+Most of these calls apply privacy rules. A second implementation in TypeScript could drift, and shared test vectors
+cover only the cases in them. In return, a tab downloads an interpreter, and needs seconds to start it.
 """
 
 from __future__ import annotations

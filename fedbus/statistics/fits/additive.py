@@ -2,6 +2,9 @@
 
 A numeric input gets a linear spline and a flag for its missing values. A categorical input gets an effect for each
 level.
+
+There are no trees and no pairs of columns, because sites would have to send sums for cells with too few rows.
+``benchmarks/fits/pairs.py`` measures what pairs would gain.
 """
 
 from __future__ import annotations

@@ -1,4 +1,12 @@
-"""Define the interface of a fit, and encode its sums."""
+"""Define the interface of a fit, and encode its sums.
+
+Averaged weights only approximate the model of the pooled rows, and give no standard errors. But the gradient and the
+Hessian of the pooled rows are the sums of those of the sites. An update thus grows with the square of the number of
+coefficients, so fits are for small models.
+
+A replay compares the bytes of each model. So the result, whose words change between versions, is a separate object. A
+change to the arithmetic of ``solve`` needs a new version of the model, or older recordings no longer replay.
+"""
 
 from __future__ import annotations
 

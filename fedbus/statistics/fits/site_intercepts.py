@@ -1,7 +1,8 @@
 """Give each site an intercept of its own, which never leaves it.
 
 A site solves for its intercept, and sends the gradient and the Hessian of the slopes with that intercept profiled out.
-So hundreds of sites add no coefficient, and a site with only one class adds nothing to the slopes.
+So hundreds of sites add no coefficient, and a site with only one class adds nothing to the slopes. A column for
+each site would also show that site's sums in a masked Hessian.
 
 The model keeps a *common* intercept for predictions, because a new row may come from any site. With it, the residuals
 of all rows add up to 0. It has no influence on the slopes.

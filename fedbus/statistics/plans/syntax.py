@@ -1,4 +1,7 @@
-"""Parse a formula or an expression with R's precedence, and print it as R does, which gives the coefficients' names."""
+"""Parse a formula or an expression with R's precedence, and print it as R does, which gives the coefficients' names.
+
+The package formulaic is no alternative: its version 1.2.2 runs code from a formula even while it only parses.
+"""
 
 from __future__ import annotations
 

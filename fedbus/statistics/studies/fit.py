@@ -2,6 +2,9 @@
 
 The first round only settles which analyses take place, so no site sends sums for one that another site refuses.
 A study never begins again: the difference between two attempts would show the rows that have changed.
+
+The analyses share one fit, which takes as many rounds as the slowest of them. As separate runs, each would need its own
+approval, and no operator would see that two of them differ by one patient.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-/** Draws line charts over rounds, steps or time, with uPlot. Screen readers get the same data as a table. */
+/**
+ * Draws line charts over rounds, steps or time. Screen readers get the same data as a table.
+ *
+ * Each report embeds the whole dashboard, so its libraries have to be as small as uPlot and Preact.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import { DAY, duration, formatSeconds, HOUR, MINUTE } from '../../runs/durations';

@@ -3,6 +3,9 @@
 A linear fit is exact or refused. Small cells stop it, unless the operator has approved them for this study, or the
 site's minimum applies to the masked total, which does not cover outliers. Cells that do not fit stop it, unless the
 schema counts them as missing. Cells that allow two readings stop an additive fit too.
+
+Merging a rare exposure into the unexposed, or dropping the sites with few cases, would avoid these refusals. But it
+would bias exactly the estimates that a study is about.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 The coordinator learns the kind of each error, and no noise covers that. So no error here depends on a cell, and the
 files are read in a fixed format (``fixed_formats.py``). A cell that does not match the schema counts as missing or as
 "other", and only the site's operator is told (``invalid_values``).
+
+No rule for rare values applies here. With one, a row could change what other rows add to a sum.
 """
 
 from __future__ import annotations

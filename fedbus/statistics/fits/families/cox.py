@@ -2,6 +2,8 @@
 
 A contributor's rows are one stratum with its own baseline hazard, so no risk set spans two sites, and the server can
 add up their derivatives. ``rows.labels`` are the times.
+
+Comparing rows across sites would need pooled ranks, which reveal the times of single patients.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ A round asks for histogram counts, a Hessian or a gradient, and the site then ad
 
 The bound holds for any valid model, even one that a hostile server has crafted, because a row's contribution depends on
 no other row and is weighted to a norm of at most 1. The weight does not depend on the label, so it does not bias the
-estimates.
+estimates. Cox's model has no such bound, because its rows depend on each other.
 
 In the shapes of arrays, ``n`` is the number of rows.
 """

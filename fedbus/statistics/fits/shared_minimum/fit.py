@@ -3,6 +3,9 @@
 The first round has only counts. If the total has enough rows in each cell, the usual rounds follow. A linear fit stops
 otherwise, and an additive fit merges the total's rare values. Neither begins again with other rows, because the
 difference between two totals could be a single site's small cells.
+
+The server checks the total. Sites cannot verify it, and would gain nothing by that: a coordinator who lies about it
+could also pose as further sites.
 """
 
 from __future__ import annotations
