@@ -91,7 +91,7 @@ class CoreDriver:
         runs: the core's state of all runs.
         documents: reads the datasets and manifests of runs.
         earlier_objects: the objects of the runs for which ``runs`` has none.
-        offered_objects: the digests of models that a tool such as a lesson offers outside of any run.
+        offered_objects: the digests of models that are served outside of any run, as in a lesson.
         seats: which process uses the token of each site.
         open_runs_changed: is set, and replaced by a new event, when a run has started or finished.
     """

@@ -1,7 +1,7 @@
 """Find out what an object is, so that ``rights`` can decide whether a token gets it from ``GET /objects/<sha256>``.
 
 Secret objects, such as held-out examples, are hidden from every token. Administrators get all others. Anybody else gets
-an object only as a part of a run, as the summary that a site offers of its data, or as a model that a tool offers.
+an object only as a part of a run, as the summary that a site offers of its data, or as a model that a lesson offers.
 """
 
 from __future__ import annotations

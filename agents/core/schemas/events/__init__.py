@@ -3,6 +3,8 @@
 The files follow the life of a run. The operator starts it, and the labeller labels each user's examples. In each
 round, the dispatcher assigns tasks, the gateway passes them to clients and submits their updates, the aggregator
 publishes a model, and the evaluator scores it.
+
+Start with ``run_start``, and go on to ``tasks``, ``aggregation``, ``evaluation`` and ``run_end``.
 """
 
 # The order of these imports is that of the registry, and so that of the roles and of the reference.
