@@ -139,7 +139,6 @@ generate: setup-dev  ## Write the reference pages, types and schemas that follow
 	@$(PY) generators/write_setting_types.py
 	@$(PY) generators/write_reference.py
 	@$(PY) generators/write_typescript.py
-	@$(PY) generators/list_decisions.py
 	@$(PY) -m fedbus.agents.core.schemas
 	@sed '/^# Within the binaries/,$$d' $(PAGE)/dist/THIRD_PARTY_LICENSES.md >$(PAGE)/licenses/THIRD_PARTY_LICENSES.md
 

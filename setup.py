@@ -77,7 +77,7 @@ def copy_manual(folder: Path) -> None:
 
 
 def show_to_type_checkers(path_file: Path) -> None:
-    """Let pyright and mypy find an editable installation from outside the checkout (ADR 51).
+    """Let pyright and mypy find an editable installation from outside the checkout (decision 11).
 
     They search `sys.path`, and do not run the import hook of setuptools. The checkout itself must not be on that path,
     because its `data` and `tests` would clash with modules of users. So the path gets a folder with a single link.

@@ -1,7 +1,7 @@
 """Write the stubs that lead pyright from ``fedbus.agents.x`` to the real file ``agents/x.py``.
 
-The package ``fedbus`` reaches the top-level folders through symbolic links (ADR 51). pyright takes the two paths of a
-file for two modules, so a rename in the real file would miss every import. But it reads stubs before sources, and
+The package ``fedbus`` reaches the top-level folders through symbolic links (decision 11). pyright takes the two paths
+of a file for two modules, so a rename in the real file would miss every import. But it reads stubs before sources, and
 follows the imports of a stub to the definition. So each stub only imports the names of its real file.
 
 ``make setup-dev`` runs this program. Neither Python nor mypy reads the stubs.

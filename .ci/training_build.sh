@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs onnxruntime's training build into .venv/ort-training, if this machine has a Python for it (ADR 36).
+# Installs onnxruntime's training build into .venv/ort-training, if this machine has a Python for it.
 set -eu
 cd "$(dirname "$0")/.."
 folder=.venv/ort-training

@@ -26,6 +26,13 @@ def test_the_index_has_the_order_of_the_navigation():
     assert listed == pages_in(TABS)
 
 
+def test_the_list_of_decisions_has_each_page_with_its_number_and_title():
+    folder = ROOT / "docs/project/adr"
+    listed = re.findall(r"^(\d+)\. \[(.+)\]\((.+)\)$", (folder / "README.md").read_text(), re.MULTILINE)
+    headings = [(page.name, page.read_text().splitlines()[0]) for page in sorted(folder.glob("0*.md"))]
+    assert [(name, f"# {number}. {title}") for number, title, name in listed] == headings
+
+
 def test_only_the_upgrade_steps_name_released_commits():
     naming = [page.name for page in PAGES if re.search("|".join(COMMITS), page.read_text())]
     assert naming == ["CHANGELOG.md", "upgrading.md"]
