@@ -17,7 +17,7 @@ from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.audit import KEPT_ENTRIES, Action, AuditEntry
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.bus.schemas.tokens import TokenRecord
-from fedbus.coordinator.removals import RemovalNote, note_removal
+from fedbus.coordinator.removal_notes import RemovalNote, note_removal
 from fedbus.runs.public_tokens import check_new_token
 from fedbus.runs.steering import local_user
 

@@ -13,10 +13,9 @@ from PIL import Image
 from fedbus.agents.core.schemas.photo_labels import Answer
 from fedbus.data.dataset import Dataset, DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.image_format import ImageFormat
-from fedbus.labels.from_run import fill_list
+from fedbus.labels.from_run import LabelledPhoto, fill_list
 from fedbus.labels.label_list import LabelList
 from fedbus.labels.listing import ListedRun
-from fedbus.labels.run_labels import LabelledPhoto
 
 CLASSES = ("apple", "pear", "leek")
 NAME = "shop"

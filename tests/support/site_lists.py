@@ -14,8 +14,8 @@ import pytest
 
 from fedbus.agents.core.labels.caption_teacher import CaptionTeacher
 from fedbus.bus.process.tasks import background
+from fedbus.labels.from_run import LabelledPhoto
 from fedbus.labels.photos import photo_id, thumbnail_of
-from fedbus.labels.run_labels import LabelledPhoto
 from fedbus.sites.photos.collection import Collection
 from fedbus.sites.photos.review_page import serve_review
 from fedbus.sites.photos.sided_photos import Photos

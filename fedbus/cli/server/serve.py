@@ -41,7 +41,7 @@ from fedbus.cli.shared.interruption import until_interrupted
 from fedbus.cli.shared.shared_options import Clients, DashboardHost, Store, Threads
 from fedbus.cli.watching.stall_monitor import report_stalled_runs
 from fedbus.coordinator.accountability import revoke_token
-from fedbus.coordinator.removals import restored_tokens
+from fedbus.coordinator.removal_notes import restored_tokens
 from fedbus.system import AGENTS
 from fedbus.system.brokers import BROKER_FOLDER, check_brokers
 from fedbus.system.chromium import check_clients

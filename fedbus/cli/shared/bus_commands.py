@@ -20,7 +20,7 @@ from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.bus.schemas.tokens import is_of_researcher
 from fedbus.cli.shared.console import print_notice
 from fedbus.cli.shared.token_options import given_login
-from fedbus.coordinator.removals import restore_warning
+from fedbus.coordinator.removal_notes import restore_warning
 from fedbus.runs.lookup import CONNECT_S
 
 if TYPE_CHECKING:

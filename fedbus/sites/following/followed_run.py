@@ -49,11 +49,10 @@ from fedbus.sites.examples.data_watch import DataVersion
 from fedbus.sites.examples.split_history import choose_split
 from fedbus.sites.following.context import SiteContext
 from fedbus.sites.following.model_folder import ModelFolder
-from fedbus.sites.following.run_end import keep_results
+from fedbus.sites.following.results import keep_results, round_line
 from fedbus.sites.following.run_feed import RunFeed, RunOverError, RunRewoundError
 from fedbus.sites.following.run_objects import ObjectDownloader
 from fedbus.sites.following.run_worker import RunWorker
-from fedbus.sites.following.score_lines import round_line
 from fedbus.sites.learner import SiteProblemError, SiteRun, parsing
 from fedbus.sites.learners.opening import cells_to_approve, check_terms, participant_with
 from fedbus.sites.participant import OwnCells, Participant, SiteScores

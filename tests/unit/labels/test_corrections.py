@@ -16,9 +16,9 @@ from PIL import Image
 from fedbus.labels import label_list
 from fedbus.labels.corrections import corrections_for
 from fedbus.labels.errors import LabelListError
+from fedbus.labels.from_run import LabelledPhoto
 from fedbus.labels.label_list import LabelList
 from fedbus.labels.photos import photo_id
-from fedbus.labels.run_labels import LabelledPhoto
 from fedbus.labels.settings import ReviewSettings
 from tests.support.label_lists import CLASSES, NAME, dataset_of, listed, random_photos, random_pixels
 

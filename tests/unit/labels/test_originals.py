@@ -12,10 +12,10 @@ from PIL import Image
 
 from fedbus.cli.shared.terminal_listener import TerminalListener
 from fedbus.data.preparing.options import Preparation
+from fedbus.labels.from_run import LabelledPhoto
 from fedbus.labels.label_list import LabelList
 from fedbus.labels.originals import LARGE_SIDE
 from fedbus.labels.photos import THUMBNAIL_SIDE, photo_id
-from fedbus.labels.run_labels import LabelledPhoto
 from fedbus.labels.server import application
 from fedbus.preparing.datasets.from_files import prepare_data
 from tests.support.label_lists import NAME, listed, random_photos, with_originals

@@ -16,7 +16,7 @@ from fedbus.agents.runtime.gateway_connection import FeedEvent
 from fedbus.bus.memory.log import EventLog
 from fedbus.sites.approvals.consent import PausedError
 from fedbus.sites.examples.data_watch import DataVersion
-from fedbus.sites.following import followed_run, run_end
+from fedbus.sites.following import followed_run, results
 from fedbus.sites.following.context import SiteContext
 from fedbus.sites.following.followed_run import FollowedRun
 from fedbus.sites.learner import SiteProblemError, SiteSetup
@@ -103,8 +103,8 @@ class Site:
 
 @pytest.fixture
 def export(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    monkeypatch.setattr(run_end, "export_models", Mock(return_value={}))
-    return run_end.export_models
+    monkeypatch.setattr(results, "export_models", Mock(return_value={}))
+    return results.export_models
 
 
 @pytest.fixture

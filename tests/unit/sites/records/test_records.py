@@ -10,10 +10,10 @@ from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.sites.approvals.audit_text import audit_lines
 from fedbus.sites.examples.doubts import PersonCounts, Reading, classes_to_report, doubts_of
+from fedbus.sites.participant import RoundFiles
 from fedbus.sites.process.folder import open_for_operator
 from fedbus.sites.records import audit
 from fedbus.sites.records.file_versions import stamp_of
-from fedbus.sites.records.round_files import RoundFiles
 from fedbus.sites.records.study_book import Request, StudyBook
 from tests.support.builders import config
 

@@ -1,17 +1,18 @@
-"""Leave the results of a finished run in the site's folder and log."""
+"""Leave the results of a run at the site: the scores in its log, and the last models in its folder."""
 
 from __future__ import annotations
 
 import logging
 from functools import partial
 
+from fedbus.agents.core.schemas.real_users import PROBLEMS
+from fedbus.agents.core.schemas.results import Score
 from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.sites.following.export import export_models
 from fedbus.sites.following.run_feed import RunFeed
 from fedbus.sites.following.run_worker import RunWorker
-from fedbus.sites.following.score_lines import score_in_words
 from fedbus.sites.learner import SiteProblemError
-from fedbus.sites.participant import Participant
+from fedbus.sites.participant import Participant, SiteScores
 
 log = logging.getLogger(__name__)
 
@@ -37,3 +38,27 @@ async def keep_results(feed: RunFeed, participant: Participant, worker: RunWorke
         scores = await worker.do("scoring", partial(participant.own_scores, feed.newest_model.model))
         for name, score in scores.items():
             log.info("%s: exact scores that stay here, %s: %s", started.run, name, score_in_words(score))
+
+
+def round_line(measured: SiteScores) -> str:
+    """Describe a round's scores, and why they are not sent, if so."""
+    event = measured.message.event
+    if event.problem == "last_only":
+        # A run with noise scores only its last model, to save privacy budget.
+        return f"round {event.round} is done"
+    parts = []
+    if measured.score:
+        parts.append(score_in_words(measured.score))
+    if measured.alone:
+        parts.append(f"local-only: {score_in_words(measured.alone)}")
+    if event.problem:
+        parts.append(f"no scores are sent, because {PROBLEMS[event.problem]}")
+    return f"round {event.round} at this site: {'; '.join(parts)}"
+
+
+def score_in_words(score: Score) -> str:
+    """List the measures of a score."""
+    parts = [score.metric.named(score.value)] if score.value is not None else []
+    others = {"loss": score.loss, "AUC": score.auc, **score.metrics}
+    parts += [f"{name} {value:.4g}" for name, value in others.items() if value is not None]
+    return ", ".join(parts)

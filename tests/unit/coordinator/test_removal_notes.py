@@ -12,8 +12,8 @@ import pytest
 
 from fedbus.bus.schemas.audit import AuditEntry
 from fedbus.bus.schemas.tokens import TokenRecord
-from fedbus.coordinator import removals
-from fedbus.coordinator.removals import RemovalNote, note_removal, restore_warning, restored_tokens
+from fedbus.coordinator import removal_notes
+from fedbus.coordinator.removal_notes import RemovalNote, note_removal, restore_warning, restored_tokens
 from tests.support.builders import START
 
 REVOKED = AuditEntry(action="revoked", time=START)
@@ -26,7 +26,7 @@ def broker(monkeypatch: pytest.MonkeyPatch, *trail: AuditEntry) -> SimpleNamespa
     async def entries(action: str) -> list[AuditEntry]:
         return [entry for entry in trail if entry.action == action]
 
-    monkeypatch.setattr(removals, "AuditTrail", lambda connection: SimpleNamespace(entries=entries))
+    monkeypatch.setattr(removal_notes, "AuditTrail", lambda connection: SimpleNamespace(entries=entries))
     tokens = [TokenRecord.model_construct(id=name, **fields) for name, fields in TOKENS.items()]
     return SimpleNamespace(
         connection=None,
@@ -71,7 +71,7 @@ async def test_only_an_undone_removal_is_named_and_only_once(monkeypatch, entry,
 
 async def test_half_a_note_spoils_no_later_one(monkeypatch: pytest.MonkeyPatch) -> None:
     note_removal(RemovalNote(entry=REVOKED, anchor="plain"))
-    with removals.removals_file().open("a") as file:
+    with removal_notes.removals_file().open("a") as file:
         file.write('\n{"entry": {"act')
     note_removal(RemovalNote(entry=REVOKED, anchor="of-bern"))
     assert await restored_tokens(broker(monkeypatch)) == ["of-bern", "plain"]
