@@ -227,7 +227,8 @@ class _LoneLearner(EngineLearner):
         if self._measurement.held_back is None:
             measured, correct = self._by_class(task, models)
         else:
-            measured, correct = self._on_held_back(TaskInputs(task, shared.spec, examples, measurement.base), models)
+            inputs = TaskInputs(task, shared.spec, examples, measurement.base)
+            measured, correct = self._on_held_back(task.user, inputs, models)
         # The placeholders are an update's bytes, digest, norm and metrics.
         return _MeasuredUser(task.user, b"", "", 0.0, None, measured=measured, correct=correct)
 
@@ -248,10 +249,10 @@ class _LoneLearner(EngineLearner):
             parameters = parameters + self._run(inputs).delta
         return parameters
 
-    def _on_held_back(self, inputs: TaskInputs, models: Sequence[Vector]) -> tuple[int, tuple[float, ...]]:
+    def _on_held_back(self, user: str, inputs: TaskInputs, models: Sequence[Vector]) -> tuple[int, tuple[float, ...]]:
         """Return the number of the user's held-back examples, and how many of them each model gets right."""
         assert self._measurement.held_back is not None
-        indices = sorted(self._measurement.held_back.get(inputs.task.user, ()))
+        indices = sorted(self._measurement.held_back.get(user, ()))
         if not indices:
             return 0, ()
         labels = np.array([inputs.task.labels[index] for index in indices], np.int64)

@@ -23,9 +23,8 @@ from fedbus.agents.core.learning.interfaces import Batch, Engine, Predictor, Ten
 from fedbus.agents.core.learning.label_weights import as_matrix, weights_problem
 from fedbus.agents.core.learning.local_method import NO_VECTORS, LocalMethod, UserVectors
 from fedbus.agents.core.learning.selection import choose
-from fedbus.agents.core.learning.task_type import TaskType
+from fedbus.agents.core.learning.task_type import TaskOfUser, TaskType
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
-from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import MAX_LOSSES, UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
@@ -102,7 +101,7 @@ class TaskInputs:
         predicts: False skips the predictions, which a task that trains on all examples needs only for its metrics.
     """
 
-    task: TaskAssigned
+    task: TaskOfUser
     spec: TaskSpec
     examples: Tensor
     base: NDArray[np.float32]

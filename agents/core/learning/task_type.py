@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,9 +13,10 @@ from fedbus.agents.core.learning.interfaces import Batch, Tensor
 from fedbus.agents.core.learning.score_sums import classifier_sums
 from fedbus.agents.core.learning.scores import ModelScores, scores
 from fedbus.agents.core.learning.selection import shuffled_batches
-from fedbus.agents.core.schemas.events import TaskAssigned
+from fedbus.agents.core.schemas.photo_labels import Weights
 from fedbus.agents.core.schemas.real_users import ScoreSums
 from fedbus.agents.core.schemas.task_spec import TaskSpec
+from fedbus.bus.schemas.values import Ref
 from fedbus.data.person_counts import EACH_ROW, Persons
 
 OUTPUT_VALUES = 1 << 24
@@ -32,6 +33,30 @@ class DecodedDataset(NamedTuple):
 
     examples: Tensor
     labels: NDArray[np.int64] | None
+
+
+class TaskOfUser(Protocol):
+    """What training needs to know about one user's task. A client has it from ``TaskAssigned``, a site from itself."""
+
+    @property
+    def labels(self) -> tuple[int | None, ...]:
+        """The class of each example, or None for one to leave out."""
+
+    @property
+    def seed(self) -> int:
+        """The seed for all random choices."""
+
+    @property
+    def epochs(self) -> int | None:
+        """The epochs of a straggler, in place of those of the round."""
+
+    @property
+    def weights(self) -> Weights:
+        """Each example's weights for the classes, if class sums use them in place of the labels."""
+
+    @property
+    def shard(self) -> Ref | None:
+        """The stored examples, or None if they are private."""
 
 
 class TaskType(ABC):
@@ -91,7 +116,7 @@ class TaskType(ABC):
         """Return the targets of the loss for examples [k, ...] with these labels [k]."""
         return labels
 
-    def batches(self, examples: Tensor, chosen: Sequence[int], task: TaskAssigned, spec: TaskSpec) -> Iterator[Batch]:
+    def batches(self, examples: Tensor, chosen: Sequence[int], task: TaskOfUser, spec: TaskSpec) -> Iterator[Batch]:
         """Yield the batches of one epoch, of ``spec.batch_size`` examples in an order drawn from the task's seed.
 
         ``chosen`` has the indices of the examples to train on. All of them have labels.

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable
+from typing import NamedTuple
 
 import numpy as np
 
@@ -18,13 +19,22 @@ from fedbus.agents.core.learning.score_sums import sums_of_halves
 from fedbus.agents.core.learning.scores import Indices
 from fedbus.agents.core.learning.task import TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.sites.examples.site_data import read_site_examples
 from fedbus.sites.learner import LocalTask, SiteLearner, SiteRun, SiteSetup, Trained, Vector, mapped_vector
+
+
+class _OwnTask(NamedTuple):
+    """A site's ``TaskOfUser``: it trains for the round's epochs, on private examples with plain labels."""
+
+    labels: tuple[int, ...]
+    seed: int
+    epochs: None = None
+    weights: tuple[()] = ()
+    shard: None = None
 
 
 class GraphLearner(SiteLearner[Vector]):
@@ -77,17 +87,7 @@ class GraphLearner(SiteLearner[Vector]):
             return Trained(delta=nothing, examples=len(self._labels), state=zero_control)
         spec = task.spec
         deadline = time.monotonic() + (spec.time_limit_s or math.inf)
-        # ``run_task`` takes the labels and the seed from a task event, so build one with placeholders for the rest. It
-        # is never published, so skip the validation, which would limit the number of labels.
-        assigned = TaskAssigned.model_construct(
-            run=spec.run,
-            round=spec.round,
-            user="",
-            shard=None,
-            labels=self._labels,
-            spec=spec.artifacts,
-            seed=task.seed,
-        )
+        own_task = _OwnTask(self._labels, task.seed)
         state = decode_state(task.state, len(parameters)) if task.state else None
         vectors = UserVectors(state, task.control, personal_parameters(self._tensors, spec.personal))
         examples = self._training_examples
@@ -96,7 +96,7 @@ class GraphLearner(SiteLearner[Vector]):
         def is_out_of_time(trained: int) -> bool:
             return time.monotonic() >= deadline
 
-        inputs = TaskInputs(assigned, spec, examples, base, is_out_of_time, vectors, predicts=False)
+        inputs = TaskInputs(own_task, spec, examples, base, is_out_of_time, vectors, predicts=False)
         # Each report of progress is a chance to cancel the training.
         result = run_task(inputs, self._type, self._engine, lambda progress: task.check(), time.monotonic)
         new_state = None if result.state is None else encode_state(result.state)

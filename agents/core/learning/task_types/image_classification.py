@@ -18,9 +18,9 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.augment import augment
 from fedbus.agents.core.learning.interfaces import Batch, Copies
-from fedbus.agents.core.learning.task_type import NO_INPUTS, DecodedDataset, TaskType
+from fedbus.agents.core.learning.task_type import NO_INPUTS, DecodedDataset, TaskOfUser, TaskType
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
-from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
+from fedbus.agents.core.schemas.events import FROM_IMAGES
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
@@ -53,7 +53,7 @@ class ImageClassification(TaskType):
         return to_pixel_values(examples, self._table)
 
     def batches(
-        self, examples: NDArray[np.uint8], chosen: Sequence[int], task: TaskAssigned, spec: TaskSpec
+        self, examples: NDArray[np.uint8], chosen: Sequence[int], task: TaskOfUser, spec: TaskSpec
     ) -> Iterator[Batch]:
         """Yield each chosen image with its augmented copies, or plain batches if the spec has a batch size.
 
