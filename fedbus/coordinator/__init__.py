@@ -1,1 +1,4 @@
-"""What a coordinator does about its sites: invite them, look them up, keep the audit trail, and erase their data."""
+"""What a coordinator does about its sites: invite them, agree on a schema, keep the audit trail, and erase their data.
+
+Open ``site_lookup.py`` first, which finds the invited sites. A site's own side is in ``fedbus.sites``.
+"""

@@ -8,10 +8,7 @@ A *correction* is a class that the person has given a photo, even if the labelle
 call that case a *confirmation*, and say "your labels" for both. A correction belongs to the photo's pixels, and not to
 its file name. Open ``label_list.py`` first.
 
-- ``from_run.py`` fills a list, and ``corrections.py`` reads it for the next run. A site does both in
-  ``sites/photos/review.py``. Only its list has *test photos*, whose labels measure accuracy and are never trained on.
-- ``advice.py`` gives the page and the CSV file their order and their guesses. With ``listing.py`` and
-  ``messages.py``, it also runs in the tab of a site.
-- ``routes.py`` serves the review page, for the dashboard and for ``server.py``. ``originals.py`` reads the
-  photos that it shows.
+``from_run.py`` fills a list, and ``corrections.py`` reads it for the next run. A site does both in
+``sites/photos/review.py``. Only its list has *test photos*, whose labels measure accuracy and are never trained on.
+``advice.py``, ``listing.py`` and ``messages.py`` also run in the tab of a site.
 """

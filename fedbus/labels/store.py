@@ -31,7 +31,7 @@ class Side(NamedTuple):
 
 
 class Store:
-    """An opened SQLite file."""
+    """The opened SQLite file of a label list. Processes share it, so steps that belong together need ``locked``."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database

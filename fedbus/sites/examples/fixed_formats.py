@@ -26,7 +26,7 @@ from fedbus.sites.records.budget import BUDGET, RowBudget, formats_file
 
 
 class Formats(BaseModel):
-    """The formats of a site's files."""
+    """How the site reads its two files. A format is None until it is fixed."""
 
     data: TableFormat | None = None
     held_out: TableFormat | None = None

@@ -106,7 +106,7 @@ class HeadLearner(GraphLearner):
 
 
 class HeadParticipant(Participant):
-    """A site in a run with class sums."""
+    """A site in a run with class sums. Its local-only model is a head that it solves from its own sums."""
 
     learner: HeadLearner
 

@@ -85,7 +85,7 @@ _STORED = TypeAdapter(tuple[ProtectionUse, ...])
 
 
 class Protections:
-    """The protections of one start."""
+    """The options of one start that limit what the site sends, such as ``--without`` and ``--min-count``."""
 
     def __init__(self, protections: Iterable[ProtectionUse] = ()) -> None:
         self._all = tuple(protections)

@@ -96,7 +96,7 @@ class Request(BaseModel):
 
 
 class Decision(BaseModel):
-    """The operator's latest decision under one name."""
+    """The operator's latest decision on a run or the summary. It approves only the request with this ``identity``."""
 
     identity: str
     approves: bool

@@ -31,7 +31,7 @@ class Kernels(Protocol):
 
 
 class SimdMatrices(Matrices):
-    """Like numpy, it inverts in float64."""
+    """Uses the kernels, because numpy has no BLAS in Pyodide. Like numpy, it inverts in float64."""
 
     has_independent_columns = True
 

@@ -87,7 +87,7 @@ def _secret_of(run: SiteRun) -> bytes:
 
 
 class StudyParticipant(Participant):
-    """A site in a plan."""
+    """A site in a plan. It can refuse single analyses, and still answer the others."""
 
     learner: StudyLearner
 
