@@ -3,11 +3,12 @@
 An *extension* is a package in ``fedbus`` with a module ``run_kinds``, and perhaps ``strategies`` and ``routes``. It
 imports the kernel, and the kernel never imports it by name.
 
-As flags in the rules, the kinds of runs would make every reader of a round learn all of them. No folder outside
+If the kinds of runs were flags in the rules, every reader of a round would have to learn them all. No folder outside
 ``fedbus`` is searched, so the author of a recording cannot choose the code that reads it.
 
-Three things stay in the kernel. Stored events depend on all schemas. Secure aggregation adds phases to every kind of
-round. And who may connect or take a task is the gateway's access control, also for sites and visitors.
+All schemas stay in the kernel, because stored events depend on them. So does secure aggregation, which adds phases to
+every kind of round. The gateway decides who may connect or take a task, also for sites and visitors, because that is
+access control.
 """
 
 from __future__ import annotations

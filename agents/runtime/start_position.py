@@ -7,8 +7,8 @@ that starts need not read the whole stream.
 The search reads these events, and not only a list of their subjects. Otherwise an invalid ``run.finished`` would hide
 an open run.
 
-Snapshots of each agent's state would also shorten its start, but could disagree with the stream. The price is that a
-run which stays open makes every start read all later events.
+Snapshots of each agent's state would also shorten its start, but could disagree with the stream. Without them, a run
+that stays open makes every start read all later events.
 """
 
 from __future__ import annotations

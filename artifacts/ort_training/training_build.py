@@ -1,8 +1,8 @@
 """Find the environment of onnxruntime's training build, which has no wheel for the Python of fedbus.
 
 That build ends with version 1.19.2, and cannot load newer ONNX models. It also installs the same folder as the
-maintained ``onnxruntime``. In an environment of its own, it holds back neither that package nor Python. In return, each
-step copies its batch through a pipe.
+maintained ``onnxruntime``. A separate environment lets fedbus use the newest Python and onnxruntime. The price is that
+each step copies its batch through a pipe.
 """
 
 import sys

@@ -2,8 +2,9 @@
 
 The lists have only names. The allowed versions and systems are those that ``pyproject.toml`` gives for ``fedbus``.
 
-It is a second distribution, because extras can only add packages. ``fedbus`` does not depend on it, because pip could
-not find it without an index. So both own the same files, and commands refuse to run if their versions differ.
+``fedbus-site`` is a second distribution, because extras can only add packages. ``fedbus`` does not depend on it,
+because pip could not find it without an index. So both own the same files, and commands refuse to run if their versions
+differ.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 The photos lie in a folder beside it, so that report.html shows them in place and carries none.
 
-A separate page would have to repeat every diagram of the dashboard. In return, report.html needs JavaScript, and
-writing it needs the built dashboard.
+A report with a page of its own would have to repeat every diagram of the dashboard. The price is that report.html needs
+JavaScript, and writing it needs the built dashboard.
 """
 
 from __future__ import annotations

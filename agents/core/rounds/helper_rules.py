@@ -11,8 +11,8 @@ the seals, and on its own record of earlier sums. Whatever the events say, it ke
   seal opens only with the digest of the specification that its client has used.
 
 Every helper must answer, so one missing helper stops a round. If two of three held each seed, the operator and one
-helper could show the other two sets that differ by one user, and subtract their answers. Each helper adds the whole
-noise, so the total noise grows with the square root of their number.
+helper could ask the other two for sums that differ by one user, and subtract them. Each helper adds the whole noise, so
+the total noise grows with the square root of their number.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Offer all that a site or a helper does differently on Windows, under the same names as on Linux and macOS.
 
 ``posix.py`` documents each name, and ``windows.py`` says how its version differs. No other code of a site or a helper
-may use a function that only one system has. The server's code may use POSIX directly: it forks and passes
-descriptors between processes, so it needs WSL 2 there.
+may use a function that only one system has. The server's code may use POSIX directly: it forks and passes descriptors
+between processes, so on Windows it needs WSL 2.
 """
 
 from __future__ import annotations

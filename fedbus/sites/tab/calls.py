@@ -3,7 +3,7 @@
 The result is ``{"answer": …}``, or ``{"refusal": …}`` for what the owner has to know. Mistakes of the page raise.
 
 Most of these calls apply privacy rules. A second implementation in TypeScript could drift, and shared test vectors
-cover only the cases in them. In return, a tab downloads an interpreter, and needs seconds to start it.
+cover only the cases in them. The price is that a tab downloads an interpreter, and needs seconds to start it.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ The pooled linear model of all sites uses all rows, also the held-out ones. So a
 have resulted without those (``without_held_out``). The model of the site's rows alone shows whether joining has paid
 (``fitted_alone``).
 
-A second set of sums without the held-out rows would give that model too. But the difference of the two sets would show
-a category's only held-out row.
+A second set of sums without the held-out rows would give the model for the fair score too. But the difference of the
+two sets would show a category's only held-out row.
 """
 
 from __future__ import annotations
