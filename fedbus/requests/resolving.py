@@ -108,7 +108,10 @@ def resolve_and_check(
 
 
 def _all_strategy_settings(config: RunConfig) -> dict[str, bool | int | float | str]:
-    """Check the run's settings, and return those of its strategy with each default that an event can hold."""
+    """Check the run's settings, and return those of its strategy with each default that an event can hold.
+
+    The run stores these defaults, so that a later change of them does not affect it.
+    """
     settings = {}
     for name, value in check_settings(config).model_dump().items():
         if type(value) in (bool, int, str) or (type(value) is float and math.isfinite(value)):
