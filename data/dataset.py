@@ -113,11 +113,25 @@ class ExampleEntry(Frozen):
     person: int | None = Field(default=None, exclude_if=is_none)
 
 
+_COPY_OF = "a copy of the training photo"
+"""Begins the reason of a skipped copy. Stored manifests have no other mark of one, so these words must stay."""
+
+
 class SkippedEntry(Frozen):
     """A file or row that gave no example, with the reason."""
 
     source: Annotated[str, Field(max_length=MAX_SOURCE)]
     reason: str
+
+    @classmethod
+    def of_copy(cls, copy: str, original: str) -> SkippedEntry:
+        """Return the entry of a held-out photo that is also a training photo."""
+        return cls(source=copy[:MAX_SOURCE], reason=f"{_COPY_OF} {original}")
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether `of_copy` has made this entry."""
+        return self.reason.startswith(_COPY_OF)
 
 
 class DatasetPart(Frozen):

@@ -34,6 +34,7 @@ from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
+from fedbus.agents.core.schemas.events.evaluation import LACKS
 from fedbus.agents.core.schemas.fits import CONCORDANCE, OBSTACLES, ON_RULES, PERSON_OBSTACLES, WARNING, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.obstacles import FAULTS, ServerStatus
@@ -70,7 +71,7 @@ from fedbus.artifacts.manifest import (
 )
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.recording.migration import FORMAT
-from fedbus.bus.schemas.tokens import Role
+from fedbus.bus.schemas.tokens import TOKEN_ENDS, Role
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, Name, ShortText
 from fedbus.dashboard.forms.advice import FIELD_CHOICES, FIELD_LABELS
 from fedbus.dashboard.forms.new_run import Field
@@ -221,6 +222,8 @@ MODULES = {
             "WITHHELD": ("Why a site does not send its summary.", WITHHELD),
             "REFUSED_VERSIONS": ("Why a gateway does not let a site connect.", REFUSED_VERSIONS),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
+            "LACKS": ("What no site has sent, as the reason of a failed evaluation begins.", LACKS),
+            "TOKEN_ENDS": ("Why a token is no longer valid.", TOKEN_ENDS),
             "OBSTACLES": ("The remarks of a site that stop a linear fit.", OBSTACLES),
             "PERSON_OBSTACLES": ("Their words for a site that counts persons.", PERSON_OBSTACLES),
             "QUESTIONS": ("Why cells allow two readings.", {name: text.cause for name, text in WORDINGS.items()}),

@@ -12,7 +12,7 @@ from pydantic_settings import BaseSettings, SettingsConfigDict
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL
 from fedbus.agents.runtime.environment_checks import misspelled
 from fedbus.agents.runtime.settings import PREFIX, SettingsError, TextList, variable, variables
-from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.problems import first_problem
 from fedbus.bus.schemas.values import NAME_PATTERN
 
 REFUSED_RUN = "not training for the run"
@@ -101,8 +101,8 @@ def read_demands(**options: Any) -> DemandSettings:
     try:
         return DemandSettings(**set_options)
     except ValidationError as error:
-        # The description is like "helpers.0: problem". Name the option or variable that the value came from instead.
-        path, _, problem = describe_error(error).partition(": ")
+        # The path is like "helpers.0". Name the option or variable that the value came from instead.
+        path, problem = first_problem(error)
         field = path.partition(".")[0]
         option = "--helper" if field == "helpers" else f"--{field.replace('_', '-')}"
         source = option if field in set_options else variable(DemandSettings, field)

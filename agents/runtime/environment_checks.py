@@ -17,7 +17,7 @@ from pydantic_settings import BaseSettings
 
 from fedbus.agents.core.extensions import is_extension
 from fedbus.agents.runtime.settings import PREFIX, SettingsError, variable, variables
-from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.problems import first_problem
 
 PREFIXES = (PREFIX, "NATS_")
 """Prefixes of the variables that are checked for misspelled names."""
@@ -69,7 +69,7 @@ def _invalid_variable(error: ValueError) -> str | None:
     """Return "VARIABLE: problem" if the error comes from a settings class, whose name pydantic gives as ``title``."""
     by_name = {settings.__name__: settings for settings in settings_classes()}
     if isinstance(error, ValidationError) and error.title in by_name:
-        path, _, problem = describe_error(error).partition(": ")
+        path, problem = first_problem(error)
         # The path of an item in a list is like hosts.0.
         field = path.partition(".")[0]
         name = variable(by_name[error.title], field) if field in by_name[error.title].model_fields else field

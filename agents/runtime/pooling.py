@@ -18,13 +18,13 @@ from fedbus.agents.core.learning.score_sums import PooledSums, with_training
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, UserEvaluated
+from fedbus.agents.core.schemas.events.evaluation import Lack
 from fedbus.agents.core.schemas.measures import LOSS
 from fedbus.agents.core.schemas.real_users import PROBLEMS, UserSums
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.side_by_side import pooled_side_by_side
 from fedbus.bus.interface import Objects, put_document
-from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 
 def score_of_sums(config: RunConfig, classes: tuple[str, ...], sums: UserSums) -> Score:
@@ -57,10 +57,10 @@ async def pooled_evaluation(
     model = evaluations[0].model
     updated = await _pool(objects, scored_classes(config.kind, classes), evaluations)
     if not updated.examples:
-        return _failure(evaluations[0], "no scores", evaluations)
+        return _failure(evaluations[0], "scores", evaluations)
     base = await _pool(objects, scored_classes(config.kind, classes), of_base)
     if not base.examples and not _has_only_later_scores(of_base):
-        return _failure(evaluations[0], "no scores of the base model", of_base)
+        return _failure(evaluations[0], "base_scores", of_base)
 
     users = tuple(sorted(event.user for event in evaluations if event.sums))
     # The details compare both models by class. If either has only means, the whole evaluation uses means.
@@ -85,7 +85,7 @@ def _of_taught_sites(evaluations: Sequence[UserEvaluated]) -> ModelEvaluated | E
     first = evaluations[0]
     by_site = {event.user: event.side_by_side for event in evaluations if event.side_by_side}
     if not by_site:
-        return _failure(first, "no scores", evaluations)
+        return _failure(first, "scores", evaluations)
     return ModelEvaluated(
         run=first.run,
         round=first.round,
@@ -141,12 +141,10 @@ async def _pool(objects: Objects, classes: int, events: Sequence[UserEvaluated])
     return pool
 
 
-def _failure(evaluation: UserEvaluated, lack: str, events: Sequence[UserEvaluated]) -> EvaluationFailed:
+def _failure(evaluation: UserEvaluated, lack: Lack, events: Sequence[UserEvaluated]) -> EvaluationFailed:
     """Return the failure of the evaluation that ``evaluation`` belongs to, with the problem of each of these events."""
     why = "; ".join(f"{event.user}: {PROBLEMS[event.problem]}" for event in _by_user(events) if event.problem)
-    return EvaluationFailed(
-        run=evaluation.run, round=evaluation.round, model=evaluation.model, reason=f"{lack}: {why}"[:MAX_SHORT_TEXT]
-    )
+    return EvaluationFailed.for_lack(lack, evaluation, why)
 
 
 def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:

@@ -31,8 +31,17 @@ def describe_error(error: ValidationError, *, part: str = "field") -> str:
     Args:
         part: the word for a field in the sentence, such as "setting" for the fields of a strategy.
     """
+    location, sentence = first_problem(error, part=part)
+    if not location:
+        return sentence
+    separator = " " if sentence == _SENTENCES["missing"] else ": "
+    return location + separator + sentence
+
+
+def first_problem(error: ValidationError, *, part: str = "field") -> tuple[str, str]:
+    """Return the location and the sentence of ``describe_error``. The location is empty if no one field is at fault."""
     if (count := error.error_count()) > MAX_PROBLEMS:
-        return f"it has {count:,} errors"
+        return "", f"it has {count:,} errors"
     first, *others = error.errors(include_url=False, include_input=False)
     # For a union such as ``int | float``, pydantic reports one error for each type, and appends the type to the
     # location. Only the error of float explains why NaN is refused, so prefer that one, without the appended type.
@@ -42,8 +51,6 @@ def describe_error(error: ValidationError, *, part: str = "field") -> str:
             first = {**other, "loc": parent}
     location = ".".join(map(str, first["loc"]))
     sentence = _SENTENCES.get(first["type"], "")
-    if first["type"] == "missing":
-        return f"{location} {sentence}"
     if first["type"] == "extra_forbidden":
         sentence = f"there is no such {part}"
     elif first["type"] == "string_pattern_mismatch" and first["ctx"]["pattern"] == f"^{NAME_PATTERN.pattern}$":
@@ -52,5 +59,4 @@ def describe_error(error: ValidationError, *, part: str = "field") -> str:
         tag = first["ctx"]["discriminator"].strip("'")
         expected = first["ctx"].get("expected_tags")
         sentence = f"there is no such {tag}; there are {expected}" if expected else f"{tag} is missing"
-    sentence = sentence or first["msg"].removeprefix("Value error, ")
-    return f"{location}: {sentence}" if location else sentence
+    return location, sentence or first["msg"].removeprefix("Value error, ")

@@ -26,6 +26,8 @@ POLL_S = 1.0
 """Seconds between checks for changed tokens, so that a revoked token stops working soon."""
 COMMAND_NOTE = "fedbus clients"
 """Note of the tokens that commands create to request the list of clients from the gateway, and revoke afterwards."""
+TOKEN_ENDS = {"revoked": "the token is revoked", "expired": "the token has expired"}
+"""Why a token has ended. The gateway sends one code for both, so a site's tab tells them apart by these sentences."""
 
 Role = Literal["watch", "train", "admin"]
 """Roles of join tokens at the gateway, from the fewest rights to the most. The broker's logins have other roles."""
@@ -109,13 +111,17 @@ class TokenRecord(Frozen):
             limit += f" of the run {self.run}"
         return next(named, f"somebody with the role {self.role}{limit}")
 
+    def state(self, now: datetime) -> Literal["valid", "revoked", "expired"]:
+        """Return whether the token is valid, or what has ended it."""
+        if self.revoked is not None:
+            return "revoked"
+        if self.expires is not None and self.expires <= now:
+            return "expired"
+        return "valid"
+
     def ended(self, now: datetime) -> str | None:
         """Return why the token is no longer valid, or ``None`` if it is."""
-        if self.revoked is not None:
-            return "the token is revoked"
-        if self.expires is not None and self.expires <= now:
-            return "the token has expired"
-        return None
+        return TOKEN_ENDS.get(self.state(now))
 
 
 def new_token(

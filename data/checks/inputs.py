@@ -15,7 +15,7 @@ import numpy as np
 from fedbus.data.checks.advice import MAX_NAMED, finding, repeated
 from fedbus.data.checks.survey import Column, Survey
 from fedbus.data.findings import POOR_INPUTS, Finding
-from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED
+from fedbus.data.tables.columns import NAMELESS, NOT_CHOSEN, NOT_WANTED
 from fedbus.data.tables.spellings import words_of
 from fedbus.data.tables.useless_columns import (
     ID,
@@ -214,8 +214,7 @@ def _could_be_input(column: Column, persons: Column | None) -> bool:
 def _has_ids(column: Column) -> bool:
     """Return whether a column names rows, things or persons, mainly by its own name."""
     name = column.name
-    # "it has no name" must match the reason that `data/tables/columns.py` gives for a column without a header.
-    if words_of(name) in ("idx", "index", "item", "timestamp") or column.left_out == "it has no name":
+    if words_of(name) in ("idx", "index", "item", "timestamp") or column.left_out == NAMELESS:
         return True
     return bool(PERSON_COLUMN.fullmatch(name)) or is_id(name, column.content) or may_be_id(name, column.content)
 

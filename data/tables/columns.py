@@ -28,6 +28,7 @@ from fedbus.data.tables.table import as_text
 from fedbus.data.tables.useless_columns import CONSTANT, ID, ROW_NUMBER, why_useless
 
 NOT_CHOSEN = "not chosen"
+NAMELESS = "it has no name"
 NOT_WANTED = "not wanted"
 """Reasons to leave out a column because of `--column` or `--without`."""
 
@@ -70,7 +71,7 @@ def select_columns(
         if name in without:
             reasons[name] = NOT_WANTED
         elif name in nameless:
-            reasons[name] = "it has no name"
+            reasons[name] = NAMELESS
         # Arrays and series of numbers are never judged useless. An image needs all its pixels, even the constant ones
         # at its border.
         elif contents[name].numbers.ndim == 1 and (name not in in_series or contents[name].kind != "number"):

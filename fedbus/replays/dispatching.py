@@ -162,8 +162,8 @@ class DispatcherReplay:
 
 
 def _with_recorded_advice[Failure: (RoundFailed, RunFinished)](expected: Failure, recorded: Failure) -> Failure:
-    """Take the recorded reason if it has the same cause. Versions of fedbus differ in the advice after a semicolon."""
-    has_same_cause = expected.reason.partition(";")[0] == recorded.reason.partition(";")[0]
+    """Take the recorded reason if it has the same cause."""
+    has_same_cause = earlier_rules.without_advice(expected) == earlier_rules.without_advice(recorded)
     return expected.model_copy(update={"reason": recorded.reason}) if has_same_cause else expected
 
 

@@ -39,6 +39,11 @@ _ON_MERGED_CATEGORIES = "The earlier version of fedbus at "
 """Begins the reason with which b24d00ce7 refused an analysis, because a site of c3590a83f ignored the case of words."""
 
 
+def without_advice(failure: RoundFailed | RunFinished) -> str:
+    """Return a reason up to its first semicolon, which has the numbers. Other versions word the rest differently."""
+    return failure.reason.partition(";")[0]
+
+
 def without_later_bound(planned: RoundPlanned, recorded: RoundPlanned) -> RoundPlanned:
     """Leave out the bound on the values in an update, unless the recorded plan has one."""
     return planned if recorded.largest_value else planned.model_copy(update={"largest_value": recorded.largest_value})
@@ -130,7 +135,7 @@ def as_pooled_earlier(
     """Return the sites' pooled scores as the recorded evaluator has published them. ``best_by`` is the run's."""
     if isinstance(recorded, EvaluationFailed):
         # An evaluation failed if the base model had no scores.
-        lacks_base = not pooled.base.measures() and recorded.reason.startswith("no scores of the base model")
+        lacks_base = not pooled.base.measures() and recorded.lack == "base_scores"
         return recorded if lacks_base else pooled
     # Evaluators overlooked negative losses and accuracies in percent among the metrics of the sites' own code, and so
     # could choose another measure for the best round.

@@ -56,9 +56,8 @@ class PoolingReplay:
             case UserEvaluated():
                 what = f"the scores of {data.user} in round {data.round}"
                 outcome.expect(stored, "evaluator", what, await self._check_evaluation(data))
-            # Only a failure for lack of scores follows from the sums, and the start of its message identifies it.
-            # Other failures come from the evaluator's machine, and cannot be replayed.
-            case EvaluationFailed() if not data.reason.startswith("no scores"):
+            # Only a failure for lack of scores follows from the sums. Others come from the evaluator's machine.
+            case EvaluationFailed() if data.lack is None:
                 pass
             case ModelEvaluated() | EvaluationFailed():
                 what = f"the pooled scores of round {data.round}"

@@ -110,9 +110,7 @@ class AggregatorReplay:
                 aggregation.state.timer.has_progress = isinstance(data, RoundExtended) and data.progress
                 decided = aggregation.decide(self._driver.time)
                 decided = earlier_rules.failure_for_impossible_update(aggregation.state, decided, data) or decided
-                # A failure's reason is compared only up to its first semicolon, because that part contains the numbers.
-                # Other versions of fedbus word the rest differently.
-                expected = _with_reason(decided, data, lambda failed: failed.reason.partition(";")[0])
+                expected = _with_reason(decided, data, earlier_rules.without_advice)
         outcome.expect(stored, "aggregator", what, expected)
         return expected
 

@@ -17,6 +17,7 @@ import type {
   UploadRejected,
   Welcome,
 } from '../schemas/generated/protocol';
+import { type Fault, faultOf } from '../training/fault';
 import type { TaskProgress } from '../training/task';
 import type { TaskContents, Trainer, TrainerEvent } from '../training/trainer';
 import type { Connection, ConnectionOptions, ConnectionState } from './connection';
@@ -89,6 +90,8 @@ export interface ClientView {
   download: { readonly loaded: number; readonly size: number } | null;
   /** The latest error message, or an empty string. */
   problem: string;
+  /** The same error with its code, or null. */
+  fault: Fault | null;
   /** True if the client has stopped because of an error. It does not reconnect until `start` is called. */
   stuck: boolean;
 }
@@ -124,6 +127,7 @@ export class Client {
     rejected: 0,
     download: null,
     problem: '',
+    fault: null,
     stuck: false,
   };
   /** The tasks by their lease. */
@@ -175,7 +179,7 @@ export class Client {
     this.view.running = true;
     this.view.paused = false;
     this.view.stuck = false;
-    this.view.problem = '';
+    this.#clearProblem();
     if (!this.#isMeasureRequested) this.trainer.post({ type: 'measure' });
     this.#isMeasureRequested = true;
     this.#connect();
@@ -254,9 +258,8 @@ export class Client {
 
   /** Continue on a new connection: forget the tasks whose leases have ended, and resume the uploads of the others. */
   #onWelcome(welcome: Welcome): void {
-    // If something blocks WebSockets, `#onError` stores a text that begins with the code `proxy`. A welcome shows that
-    // this problem is over.
-    if (this.view.problem.startsWith('proxy: ')) this.view.problem = '';
+    // A welcome shows that nothing blocks WebSockets any more.
+    if (this.view.fault?.code === 'proxy') this.#clearProblem();
     for (const lease of [...this.#tasks.keys()]) {
       if (!welcome.resumed.includes(lease)) this.#drop(lease);
     }
@@ -277,7 +280,7 @@ export class Client {
         if (this.#tasks.get(message.lease)?.contents?.own) this.view.ownDone += 1;
         if (this.#tasks.delete(message.lease)) this.view.done += 1;
         // An accepted update shows that the last problem is solved.
-        this.view.problem = '';
+        this.#clearProblem();
         break;
       case 'upload.rejected':
         this.#onRejected(message);
@@ -300,14 +303,15 @@ export class Client {
     // A late or duplicate update is not this client's fault.
     if (NO_FAULT.includes(code)) return;
     if (wasActive) this.view.rejected += 1;
-    this.view.problem = `an update was rejected (${code}): ${reason}`;
+    const message = `an update was rejected (${code}): ${reason}`;
+    this.#report(message, { code: 'training', message });
   }
 
   #onError(code: string, message: string): void {
-    if (FINAL_CODES.includes(code)) this.#fail(`${code}: ${message}`);
+    if (FINAL_CODES.includes(code)) this.#fail(`${code}: ${message}`, { code, message });
     // An `unknown_…` error answers a message about a lease or upload that has already ended. Ignore it, because the
     // gateway reports lost tasks separately, with `task.revoked`.
-    else if (!code.startsWith('unknown_')) this.view.problem = `${code}: ${message}`;
+    else if (!code.startsWith('unknown_')) this.#report(`${code}: ${message}`, { code, message });
   }
 
   #onAssignment({ lease, task }: Assignment): void {
@@ -351,7 +355,7 @@ export class Client {
         this.view.guesses = event;
         break;
       case 'no.guess':
-        this.view.problem = event.reason;
+        this.#report(event.reason);
         break;
       case 'own.unused':
         this.view.ownProblem = event.reason;
@@ -390,19 +394,21 @@ export class Client {
       case 'dropped':
         this.#tasks.delete(task.lease);
         break;
-      case 'refused':
+      case 'refused': {
         // With `refuses_run`, the gateway assigns no more tasks of this run on this connection.
         this.#hasRefused = true;
         this.#returnTask(task, event.reason, { refuses_run: true });
-        this.view.problem = `The tab has refused run ${task.task.run}, because ${event.reason}.`;
+        const message = `The tab has refused run ${task.task.run}, because ${event.reason}.`;
+        this.#report(message, { code: 'run_refused', message });
         break;
+      }
       case 'failed':
         this.#consecutiveFailures += 1;
         this.#returnTask(task, event.isMasked ? MASKED_FAILURE : event.reason);
         if (this.#consecutiveFailures >= MAX_CONSECUTIVE_FAILURES) {
           this.#fail(`${MAX_CONSECUTIVE_FAILURES} tasks failed: ${event.reason}`);
         } else {
-          this.view.problem = event.reason;
+          this.#report(event.reason);
         }
         break;
     }
@@ -444,7 +450,7 @@ export class Client {
   #reconsider(): void {
     if (!this.#hasRefused || this.view.stuck) return;
     this.#hasRefused = false;
-    this.view.problem = '';
+    this.#clearProblem();
     this.#connection.stop();
     this.#connection.start();
   }
@@ -519,9 +525,20 @@ export class Client {
     return task?.upload ?? undefined;
   }
 
-  #fail(problem: string): void {
-    this.view.stuck = true;
+  /** Show a problem. Without a `fault`, it comes from the training worker. */
+  #report(problem: string, fault = faultOf(problem)): void {
     this.view.problem = problem;
+    this.view.fault = fault;
+  }
+
+  #clearProblem(): void {
+    this.view.problem = '';
+    this.view.fault = null;
+  }
+
+  #fail(problem: string, fault?: Fault): void {
+    this.view.stuck = true;
+    this.#report(problem, fault);
     this.#stopTraining('the client stopped');
     this.#connection.stop();
     this.onChange();

@@ -169,16 +169,12 @@ export class Visit extends TabClient {
     };
   }
 
-  /** Turn the text of the view's problem into a code, a message and a hint. Return null if there is no problem. */
+  /** Return the view's problem with its hint, or null if there is none. */
   #problem(): Problem | null {
-    const { problem, ownProblem } = this.view;
-    if (problem === '' && ownProblem === '') return null;
-    const text = problem || `examples_unused: your examples are not used, because ${ownProblem}`;
-    // The tab reports a problem as "code: message", or as a message alone.
-    const [, statedCode, message] = /^(?:([a-z_]+): )?(.*)$/s.exec(text)!;
-    // An engine without its files is reported as unavailable, which would blame the device.
-    const code = problem.includes('did not load') ? 'files' : (statedCode ?? codeOf(problem));
-    return { code, message: message!, hint: HINTS[code] };
+    const { fault, ownProblem } = this.view;
+    const unused = { code: 'examples_unused', message: `your examples are not used, because ${ownProblem}` };
+    const shown = fault ?? (ownProblem === '' ? null : unused);
+    return shown && { ...shown, hint: HINTS[shown.code] };
   }
 }
 
@@ -186,10 +182,4 @@ function phaseOf(state: TabClient['state']): VisitState['phase'] {
   if (state === 'error') return 'failed';
   if (state === 'idle') return 'paused';
   return state;
-}
-
-/** Return the error code for a problem that the tab has reported without one. This depends on the tab's wording. */
-function codeOf(problem: string): string {
-  if (problem.includes('has refused run')) return 'run_refused';
-  return 'training';
 }

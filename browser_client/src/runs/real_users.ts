@@ -5,7 +5,9 @@
  * model on its held-out examples. It can also score a model that it has trained alone.
  */
 import {
+  type EvaluationFailed,
   type FitAnswer,
+  LACKS,
   LEFT_OUT,
   OBSTACLES,
   PERSON_OBSTACLES,
@@ -96,3 +98,6 @@ export function userCurves({ best_by }: RunView, { evaluations }: RealUser, crit
   const bestFirst = [...alone].sort(([, a], [, b]) => sign * (b - a));
   return { together, alone, bestAlone: bestFirst.at(0) };
 }
+
+/** Return true if no site has sent scores, and false if the evaluator itself has failed. */
+export const lacksScores = ({ reason }: EvaluationFailed): boolean => reason.startsWith(LACKS.scores);

@@ -7,6 +7,8 @@ export type EngineErrorCode = 'engine_unknown' | 'engine_unavailable' | 'engine_
 
 /** The obstacle of an engine that crashes.ts blames for a crash. */
 export const CRASHED = 'the page has crashed with it in this tab';
+/** Return true if a worker's reason names that obstacle. */
+export const blamesCrash = (reason: string): boolean => reason.includes(CRASHED);
 
 /**
  * No engine can be used, or the requested one cannot. docs/browsers/engines.md describes the code `engine_crashed`, and

@@ -165,6 +165,7 @@ describe('the client', () => {
     other.start();
     fresh.onEvent({ type: 'unable', reason: 'engine_unknown: unknown engine "quick"' });
     expect(other.view).toMatchObject({ stuck: true, problem: 'engine_unknown: unknown engine "quick"' });
+    expect(other.view.fault).toEqual({ code: 'engine_unknown', message: 'unknown engine "quick"' });
     expect(idle.sockets).toHaveLength(0);
   });
 
@@ -383,6 +384,7 @@ describe('the client', () => {
     network.now = 60_000;
     client.tick();
     expect(client.view).toMatchObject({ stuck: false, problem: 'full: later' });
+    expect(client.view.fault).toEqual({ code: 'full', message: 'later' });
     expect(network.sockets).toHaveLength(2);
   });
 
@@ -445,6 +447,7 @@ describe('protected runs', () => {
     }
     expect(sent('task.failed').at(-1)).toMatchObject({ lease: 'c', reason: 'it is plain', refuses_run: true });
     expect(client.view).toMatchObject({ stuck: false, problem: 'The tab has refused run r, because it is plain.' });
+    expect(client.view.fault?.code).toBe('run_refused');
     trainer.onEvent({ type: 'policy' });
     trainer.onEvent({ type: 'policy' });
     expect([network.sockets.length, client.view.problem]).toEqual([2, '']);

@@ -106,7 +106,7 @@ def _simulate(
         grid.runs_by_seed,
         recordings,
         workers,
-        lambda state: SweepResults(grid, state.scores, measure).best_so_far(),
+        lambda state: _best_line(SweepResults(grid, state.scores, measure)),
         writer.write,
         cluster,
     )
@@ -139,3 +139,8 @@ def _list(grid: SweepGrid, recordings: RunRecordings) -> None:
         console.print(f"{run.name}{' (simulated before)' if recordings.find(run) else ''}", soft_wrap=True)
     left = sum(recordings.find(run) is None for run in runs.values())
     console.print(f"{number_of(len(grid.runs), 'runs')}, {left} to simulate")
+
+
+def _best_line(results: SweepResults) -> str:
+    best = results.best_so_far()
+    return f"best so far: {best}" if best else ""

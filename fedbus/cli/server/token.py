@@ -250,10 +250,8 @@ async def list_tokens(
         column.no_wrap = True
         column.overflow = "ellipsis"
     for record in records:
-        # The last word of the reason is "revoked" or "expired".
-        state = (record.ended(now) or "valid").split()[-1]
         about = ", ".join(filter(None, (_limits(record).removeprefix(", "), record.note)))
-        table.add_row(record.id, record.role, state, f"{record.created.astimezone():%m-%d}", about)
+        table.add_row(record.id, record.role, record.state(now), f"{record.created.astimezone():%m-%d}", about)
     console.print(table if records else "no tokens; create one with: fedbus token create --role train")
 
 

@@ -122,9 +122,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return f"round {data.round}: {figures}; {_round_figures(round_, view)}; new model of {contents}"
         case ModelEvaluated() as data:
             return _evaluation_line(data, view) + _held_back_clause(view, data.round)
-        # No site has sent scores, which only the wording of the reason shows. Sites may keep their scores, so the line
-        # does not call this a failure.
-        case EvaluationFailed() as data if data.reason.startswith("no scores"):
+        # Sites may keep their scores, so the line does not call this a failure.
+        case EvaluationFailed() as data if data.lack:
             round_ = view.rounds[data.round]
             return f"round {data.round}: new model of {_contents(round_, round_.counted)}, no scores"
         case EvaluationFailed() as data:

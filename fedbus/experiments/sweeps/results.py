@@ -121,7 +121,7 @@ class SweepResults:
             return ""
         best_of = max if measure.is_more_better else min
         entry, mean = best_of(means, key=lambda pair: pair[1])
-        return f"best so far: {entry.name or 'this run'}, {measure.name(self.metric)} {measure.text(mean, self.metric)}"
+        return f"{entry.name or 'this run'}, {measure.name(self.metric)} {measure.text(mean, self.metric)}"
 
     def _setting_columns(self, *, typed: bool) -> dict[str, type]:
         """Return the columns of the dimensions. One with the name of another column, such as loss, gets a prefix."""

@@ -145,8 +145,7 @@ class StateWriter:
             entries=tuple(entries),
             headings=tuple(measure.heading(metric) for measure in results.shown),
             notes=tuple(results.notes),
-            # The prefix belongs to the line for the terminal, and must match the text of ``best_so_far``.
-            best=results.best_so_far().removeprefix("best so far: "),
+            best=results.best_so_far(),
         )
         _STATES.write(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import MAX_FINDING_LENGTH
 from fedbus.data.dataset import DatasetManifest
-from fedbus.data.findings import COPY_OF, LEFT_OUT_COPIES
+from fedbus.data.findings import LEFT_OUT_COPIES
 from fedbus.data.wording import one_line, short
 
 _ABOUT_THE_SPLIT = ("copies", LEFT_OUT_COPIES, "persons", "users", "time")
@@ -15,7 +15,7 @@ _ABOUT_THE_SPLIT = ("copies", LEFT_OUT_COPIES, "persons", "users", "time")
 def without_copies(manifest: DatasetManifest) -> DatasetManifest:
     """Return a manifest that does not mention left-out copies, for the start of a run. Its result names them."""
     findings = tuple(finding for finding in manifest.findings if finding.kind != LEFT_OUT_COPIES)
-    skipped = tuple(entry for entry in manifest.skipped if not entry.reason.startswith(COPY_OF))
+    skipped = tuple(entry for entry in manifest.skipped if not entry.is_copy)
     return manifest.model_copy(update={"findings": findings, "skipped": skipped})
 
 

@@ -13,10 +13,10 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.model_input import read_model_input
 from fedbus.data.checks.check import check_examples
 from fedbus.data.class_names import labels_in, unknown_classes_error
-from fedbus.data.dataset import MANIFEST_NAME, MAX_SOURCE, Dataset, DatasetManifest, SkippedEntry, write_manifest
+from fedbus.data.dataset import MANIFEST_NAME, Dataset, DatasetManifest, SkippedEntry, write_manifest
 from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
-from fedbus.data.findings import COPY_OF, MAX_FINDINGS
+from fedbus.data.findings import MAX_FINDINGS
 from fedbus.data.image_format import GreyRange, Resizing
 from fedbus.data.images.choosing_format import oblong_format, photo_format
 from fedbus.data.images.held_out_copies import find_held_out_copies, finding_of_copies
@@ -235,9 +235,7 @@ def _write_images(
 
 def _listing_copies(held_out: DatasetManifest, copies: Mapping[str, str]) -> DatasetManifest:
     """Return the manifest with all copies among its skipped files."""
-    skipped = [
-        SkippedEntry(source=copy[:MAX_SOURCE], reason=f"{COPY_OF} {original}") for copy, original in copies.items()
-    ]
+    skipped = [SkippedEntry.of_copy(copy, original) for copy, original in copies.items()]
     return held_out.model_copy(update={"skipped": (*held_out.skipped, *skipped)})
 
 

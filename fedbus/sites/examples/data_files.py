@@ -53,9 +53,6 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
 
     @cache
     def note(sentence: str) -> None:
-        # A column's range in the schema is only estimated from the sites' summaries, so values outside are normal.
-        if re.search(r"values? outside ", sentence):
-            return
         clauses = [clause for clause in sentence.split("; ") if not OTHER_OPTION.search(clause)]
         log.info("%s", "; ".join(clauses) or sentence)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, ClassVar, Self
+from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
@@ -15,7 +15,11 @@ from fedbus.agents.core.schemas.run_config import CriterionText
 from fedbus.agents.core.schemas.side_by_side import MOST_SCORED_PHOTOS, PHOTO_MEASURES, PooledSideBySide, SideBySide
 from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.bus.schemas.payload import GATEWAY, Document, Upgrades
-from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, ShortText, optional
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Frozen, Name, Ref, Sha256, ShortText, optional
+
+Lack = Literal["scores", "base_scores"]
+LACKS: dict[Lack, str] = {"scores": "no scores", "base_scores": "no scores of the base model"}
+"""The words with which ``EvaluationFailed.reason`` begins. Stored events have no other code, so they must stay."""
 
 
 class UserEvaluated(UserPayload):
@@ -144,3 +148,16 @@ class EvaluationFailed(RoundPayload):
     PUBLISHERS = (EVALUATOR,)
     model: Sha256 = Field(description="SHA-256 of the model without a score")
     reason: ShortText = Field(description="the reason as a sentence")
+
+    @classmethod
+    def for_lack(cls, lack: Lack, answer: UserEvaluated, why: str) -> Self:
+        """Return the failure of the evaluation that a site's answer belongs to."""
+        reason = f"{LACKS[lack]}: {why}"[:MAX_SHORT_TEXT]
+        return cls(run=answer.run, round=answer.round, model=answer.model, reason=reason)
+
+    @property
+    def lack(self) -> Lack | None:
+        """What no site has sent, which is its right. None if the evaluator itself has failed."""
+        if self.reason.startswith(LACKS["base_scores"]):
+            return "base_scores"
+        return "scores" if self.reason.startswith(LACKS["scores"]) else None

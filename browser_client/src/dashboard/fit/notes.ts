@@ -8,3 +8,7 @@ export const warningsOf = ({ notes }: FitResult): string[] =>
   notes.filter(isWarning).map((note) => (note.startsWith(WARNING) ? note.slice(WARNING.length) : note));
 
 export const otherNotesOf = ({ notes }: FitResult): string[] => notes.filter((note) => !isWarning(note));
+
+/** Return true if the sites' rules have changed the model, as by merging rare values. */
+export const warnsOfRules = (result: FitResult): boolean =>
+  warningsOf(result).some((warning) => warning.startsWith(ON_RULES));

@@ -5,8 +5,8 @@ import { leftOutOf, problemOf } from '../../runs/real_users';
 import type { RealUser } from '../../runs/site_joins';
 import { MIN_COUNT, type ModelEvaluated, type UserEvaluated } from '../../schemas/generated/events';
 import type { Ref } from '../../schemas/generated/protocol';
-import { ON_RULES, type FitResult } from '../../schemas/generated/results';
-import { warningsOf } from './notes';
+import type { FitResult } from '../../schemas/generated/results';
+import { warnsOfRules } from './notes';
 
 export interface PaperSite {
   readonly name: string;
@@ -71,6 +71,5 @@ function siteAfter(round: number, { user, joined, evaluations }: RealUser, resul
   // A site with too few rows, or too few with the outcome (cases), sends no sums, and so stays out of the fit.
   const abstains = joined?.doubts.some((doubt) => ['few_rows', 'few_cases', 'few_persons'].includes(doubt));
   const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation), leftOutOf(evaluation)];
-  const mergesValues = warningsOf(result).some((warning) => warning.startsWith(ON_RULES));
-  return { name: user, evaluation, remark: remarks.filter(Boolean).join('; '), mergesValues };
+  return { name: user, evaluation, remark: remarks.filter(Boolean).join('; '), mergesValues: warnsOfRules(result) };
 }

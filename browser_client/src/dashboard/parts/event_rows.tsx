@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { contentsOf } from '../../runs/contents';
 import { type Entry, idsOf } from '../../runs/entry';
-import { problemOf } from '../../runs/real_users';
+import { lacksScores, problemOf } from '../../runs/real_users';
 import { EXCUSED } from '../../schemas/generated/events';
 import { useRunName } from '../context';
 import { clockTime, NAMES_IN_A_LINE, quantity, shortList } from '../format';
@@ -55,7 +55,7 @@ export function eventTone({ type, event }: Entry): 'loss' | 'gain' | undefined {
   // which the sites have sent no scores.
   if (event?.type === 'fedbus.user.evaluated') return undefined;
   if (event?.type === 'fedbus.update.rejected' && event.data.attempt === EXCUSED) return undefined;
-  if (event?.type === 'fedbus.evaluation.failed' && event.data.reason.startsWith('no scores')) return undefined;
+  if (event?.type === 'fedbus.evaluation.failed' && lacksScores(event.data)) return undefined;
   if (/rejected|failed/.test(type)) return 'loss';
   return /published|evaluated/.test(type) ? 'gain' : undefined;
 }

@@ -110,8 +110,7 @@ export class Phone {
 
   /** Whether the page reaches the laptop, but its WebSocket does not. */
   get isBlocked(): boolean {
-    // The training client begins its message with this code if something between it and the server blocks WebSockets.
-    return this.#client?.view.problem.startsWith('proxy: ') === true && !this.#isOver;
+    return this.#client?.view.fault?.code === 'proxy' && !this.#isOver;
   }
 
   get score(): OwnScore | null {

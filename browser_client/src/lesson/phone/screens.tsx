@@ -7,7 +7,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { askFirst } from '../../ask_first';
 import { byteSize, capital, quantity } from '../../dashboard/format';
 import { MAX_PHOTOS, type PhoneView, STEPS, WANTED_PHOTOS } from '../../schemas/generated/lesson';
-import { CRASHED } from '../../training/choice';
+import { blamesCrash } from '../../training/choice';
 import { forgetCrashes } from '../../training/crashes';
 import { Bars, PhotoButton, Picture } from '../bars';
 import type { Phone } from './phone';
@@ -83,7 +83,7 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
         )}
         {problem !== '' && (
           <section class="alarm" role="alert">
-            <p>{problem.includes(CRASHED) ? AFTER_CRASH : 'Something went wrong on this phone.'}</p>
+            <p>{blamesCrash(problem) ? AFTER_CRASH : 'Something went wrong on this phone.'}</p>
             <button onClick={tryAgain}>Try again</button>
             <small>{problem}</small>
           </section>

@@ -93,6 +93,10 @@ export const PROBLEMS = {
   declined: 'it has refused the study',
   held_back: 'it holds back data that have changed',
 };
+/** What no site has sent, as the reason of a failed evaluation begins. */
+export const LACKS = { scores: 'no scores', base_scores: 'no scores of the base model' };
+/** Why a token is no longer valid. */
+export const TOKEN_ENDS = { revoked: 'the token is revoked', expired: 'the token has expired' };
 /** The remarks of a site that stop a linear fit. */
 export const OBSTACLES = {
   rare_values: '{column} has a value with fewer than {minimum} complete rows',

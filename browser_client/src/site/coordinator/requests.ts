@@ -10,6 +10,7 @@ import { receive, within } from '../../objects/stalls';
 import { ObjectError } from '../../objects/store';
 import { toBase64Url } from '../../schemas/bytes';
 import { PROTOCOL_VERSION } from '../../schemas/generated/constants';
+import { TOKEN_ENDS } from '../../schemas/generated/events';
 import { pauseAfter } from './changes';
 import { Refusal } from './state';
 
@@ -76,8 +77,8 @@ export function refusalOf(code: string, reason: string): Refusal | null {
 
 /** The gateway has one code for all three causes. */
 function whyInvalid(reason: string): string {
-  if (reason.includes('expired')) return 'This link has expired.';
-  if (reason.includes('revoked')) return 'The coordinator has revoked this link.';
+  if (reason.includes(TOKEN_ENDS.expired)) return 'This link has expired.';
+  if (reason.includes(TOKEN_ENDS.revoked)) return 'The coordinator has revoked this link.';
   return 'This link is not valid. It may be incomplete.';
 }
 

@@ -86,7 +86,7 @@ def test_the_accuracy_of_the_users_has_a_column_if_it_was_measured():
     assert table.headings[:3] == ["rounds", "users' accuracy (%)", "final accuracy (%)"]
     assert [row[1] for row in table.rows] == ["40.0", "80.0"]
     assert "shared model" in table.caption
-    assert measured.best_so_far() == "best so far: rounds 2, users' accuracy 80.0%"
+    assert measured.best_so_far() == "rounds 2, users' accuracy 80.0%"
     assert as_frame(measured.table())["users_accuracy_mean"].tolist() == [0.4, 0.8]
     assert as_frame(measured.run_table())["users_accuracy"].tolist() == [0.4, 0.8]
     assert as_frame(made.table())["users_accuracy_mean"].isna().all()

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from fedbus.agents.core.schemas.__main__ import PATH, rendered
+from fedbus.agents.core.schemas.events import EvaluationFailed
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.bus.broker.permissions import writable_subjects
 from fedbus.bus.schemas.payload import live_messages, payloads, roles
@@ -60,3 +63,15 @@ def test_a_dataset_without_scaling_keeps_its_old_digest() -> None:
     assert plain.model_dump().keys() == {"classes", "users", "held_out", "truth"}
     before = '{"mean":[1.0],"deviation":[2.0]}'
     assert Scaling.model_validate_json(before).model_dump_json() == before
+
+
+@pytest.mark.parametrize(
+    ("reason", "lack"),
+    [
+        ("no scores: bern: it keeps its scores", "scores"),
+        ("no scores of the base model: bern: it is away", "base_scores"),
+        ("evaluate has returned no scores", None),
+    ],
+)
+def test_the_stored_reason_of_a_failed_evaluation_tells_what_was_lacking(reason: str, lack: str | None) -> None:
+    assert EvaluationFailed(run="r", round=1, model="0" * 64, reason=reason).lack == lack
