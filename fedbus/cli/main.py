@@ -31,9 +31,9 @@ COMMANDS = {
         "up": "fedbus.cli.server.serve:up",
         "broker": "fedbus.cli.server.serve:broker",
         "agent": "fedbus.cli.server.local_instance:agent",
-        "client": "fedbus.cli.server.clients:client",
+        "client": "fedbus.cli.server.client:client",
         "run": "fedbus.cli.main:run_app",
-        "round": "fedbus.cli.runs.runs:round_app",
+        "round": "fedbus.cli.runs.run_start:round_app",
         "watch": "fedbus.cli.watching.watch:watch",
         "replay": "fedbus.cli.results.replay:replay",
         "simulate": "fedbus.cli.experiments.simulate:simulate_command",
@@ -76,9 +76,9 @@ COMMANDS = {
     "Operation": {
         "doctor": "fedbus.cli.server.doctor:doctor",
         "env": "fedbus.cli.server.local_instance:env",
-        "verify": "fedbus.cli.results.verification:verify",
+        "verify": "fedbus.cli.results.verify:verify",
         "dlq": "fedbus.cli.server.dlq:app",
-        "gc": "fedbus.cli.server.maintenance:gc",
+        "gc": "fedbus.cli.server.gc:gc",
         "streams": "fedbus.cli.server.nats_config:streams",
         "nats-config": "fedbus.cli.server.nats_config:nats_config",
     },
@@ -119,7 +119,7 @@ SITE_OVERVIEW = {
 }
 """The rows of that help where only sites and helpers run."""
 RUN_COMMANDS = {
-    "start": "fedbus.cli.runs.runs:run_start",
+    "start": "fedbus.cli.runs.run_start:run_start",
     "list": "fedbus.cli.runs.run_list:run_list",
     "show": "fedbus.cli.runs.run_show:run_show",
     "cancel": "fedbus.cli.runs.run_cancel:run_cancel",

@@ -12,8 +12,8 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.cli.experiments.experiment_display import simulate_and_show
-from fedbus.cli.experiments.experiment_options import Central, MetricNames
+from fedbus.cli.experiments.display import simulate_and_show
+from fedbus.cli.experiments.options import Central, MetricNames
 from fedbus.cli.shared.console import console, errors, print_progress
 from fedbus.cli.shared.interruption import INTERRUPTED
 from fedbus.cli.shared.options import given_settings, with_settings

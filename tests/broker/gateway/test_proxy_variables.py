@@ -14,8 +14,8 @@ from fedbus.agents.client.runner import Client
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.bus.process.tasks import background
+from fedbus.cli.server.client import reach
 from fedbus.cli.server.client_list import ask_for_clients
-from fedbus.cli.server.clients import reach
 from fedbus.cli.shared.gateway_address import address_of
 from tests.broker.gateway.conftest import Gateway, granted
 from tests.conftest import wait_for

@@ -273,7 +273,7 @@ def test_the_command_for_a_form_starts_the_same_run(monkeypatch: pytest.MonkeyPa
     from typer.testing import CliRunner
 
     from fedbus.cli.main import app
-    from fedbus.cli.runs import runs
+    from fedbus.cli.runs import run_start as runs
 
     started: list[Any] = []
 

@@ -42,7 +42,7 @@ MAY_READ_THE_KIND = (
     "fedbus/replays/verify.py",
     "browser_client/src/runs/model_choice.ts",
     # These start runs, or list the settings themselves.
-    "fedbus/cli/runs/runs.py",
+    "fedbus/cli/runs/run_start.py",
     "fedbus/cli/experiments/simulate.py",
     "browser_client/src/runs/settings_table.ts",
 )

@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.settings import SettingsError
 from fedbus.bus.process.tasks import background
-from fedbus.cli.server import clients
+from fedbus.cli.server import client as clients
 from tests.conftest import wait_for
 from tests.vectors.protection import protection_cases
 

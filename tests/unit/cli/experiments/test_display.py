@@ -6,7 +6,7 @@ import io
 
 from rich.console import Console
 
-from fedbus.cli.experiments.experiment_display import ExperimentDisplay
+from fedbus.cli.experiments.display import ExperimentDisplay
 from fedbus.experiments.running.progress import ExperimentProgress, RunBegan, RunDone
 from tests.unit.experiments.made_up import results, scores
 

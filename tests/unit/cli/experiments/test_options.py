@@ -4,7 +4,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from fedbus.cli.experiments.experiment_options import MetricNames
+from fedbus.cli.experiments.options import MetricNames
 
 
 @pytest.mark.parametrize(
