@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator
 from fcntl import ioctl
 from pathlib import Path
 
-from fedbus.cli.shared.redrawing import HOLD, SHOW
+from fedbus.cli.shared.terminal_layout import HOLD, SHOW
 
 COMMAND = (sys.executable, "-m", "fedbus")
 COLUMNS = 112

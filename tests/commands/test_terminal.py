@@ -15,7 +15,7 @@ import tty
 
 import pytest
 
-from fedbus.cli.shared.redrawing import HOLD, SHOW
+from fedbus.cli.shared.terminal_layout import HOLD, SHOW
 from tests.commands.conftest import Shell
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")

@@ -8,10 +8,9 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.bus.process.temporary_folders import temporary_folder
-from fedbus.cli.experiments.display import simulate_and_show
+from fedbus.cli.experiments.display import print_table, simulate_and_show
 from fedbus.cli.experiments.options import Central, MetricNames
 from fedbus.cli.experiments.simulate import Devices
-from fedbus.cli.experiments.wide_table import print_table
 from fedbus.cli.shared.console import console, errors, print_progress
 from fedbus.cli.shared.interruption import INTERRUPTED
 from fedbus.cli.shared.options import with_settings

@@ -1,4 +1,4 @@
-"""Simulate the runs of a sweep, comparison or cross-validation with a display of their progress.
+"""Simulate the runs of a sweep, comparison or cross-validation with a display, and print their results.
 
 A terminal gets a live bar with the running runs, and a log gets a line for each run that ends.
 """
@@ -9,10 +9,11 @@ import contextlib
 import time
 from collections.abc import Callable, Sequence
 
+from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.live import Live
 
-from fedbus.cli.shared.console import errors, one_line, print_warnings
+from fedbus.cli.shared.console import console, errors, one_line, print_warnings
 from fedbus.cli.shared.interruption import Interruption
 from fedbus.cli.shared.run_options import print_notices
 from fedbus.cli.shared.terminal_layout import is_plain
@@ -23,6 +24,8 @@ from fedbus.experiments.running.execution import simulate_runs
 from fedbus.experiments.running.notices import findings_of, notices_of
 from fedbus.experiments.running.progress import ExperimentProgress, RunDone, RunElsewhere, RunProgress
 from fedbus.experiments.running.recordings import RunRecordings
+from fedbus.result_tables.terminal import ruled_table
+from fedbus.result_tables.text import TextTable
 
 BAR_WIDTH = 24
 """Characters of the progress bar."""
@@ -30,6 +33,10 @@ PER_SECOND = 4
 """How often the display is drawn again."""
 SHOWN_RUNS = 12
 """Running runs that are shown, so that the display fits into a small terminal."""
+HEADING = 12
+"""Characters after which a heading may wrap in a table that is too wide."""
+GAP = 3
+"""Characters between two columns."""
 
 
 def simulate_and_show(
@@ -113,3 +120,40 @@ class ExperimentDisplay:
             self._summarised_runs = ended
         if self._summary_text:
             yield one_line(self._summary_text)
+
+
+def print_table(table: TextTable) -> None:
+    """Print a table without cutting any text. If it is too wide, wrap its headings, and then split its columns."""
+    columns = list(zip(table.headings, *table.rows, strict=True))
+    widths = [max(map(cell_len, column)) for column in columns]
+
+    def fit(indices: Sequence[int]) -> bool:
+        # A column takes a space on each side and a divider, except that the last one has no divider.
+        return sum(widths[index] + GAP for index in indices) - 1 <= console.width
+
+    if not fit(range(len(columns))):
+        widths = [min(width, _wrapped_width(column)) for width, column in zip(widths, columns, strict=True)]
+    # Each part is printed as a table. It repeats the first ``table.labels`` columns, which name the rows, and has as
+    # many further ones as fit, but at least one.
+    parts = [[*range(table.labels)]]
+    for index in range(table.labels, len(columns)):
+        if len(parts[-1]) > table.labels and not fit([*parts[-1], index]):
+            parts.append([*range(table.labels)])
+        parts[-1].append(index)
+    for part in parts:
+        headings, *rows = zip(*(columns[index] for index in part), strict=True)
+        ruled = ruled_table(headings, rows, "<" * table.labels + ">")
+        for index, column in zip(part, ruled.columns, strict=True):
+            column.max_width = widths[index]
+            column.overflow = "fold"
+        console.print(ruled)
+        if part is not parts[-1]:
+            console.print()
+    if table.caption:
+        console.print(table.caption, style="dim italic")
+
+
+def _wrapped_width(column: Sequence[str]) -> int:
+    """Return the width that a column needs if its heading, which is its first text, wraps between words."""
+    heading, *cells = column
+    return max([HEADING, *map(cell_len, heading.split()), *map(cell_len, cells)])

@@ -11,9 +11,8 @@ import typer
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.bus.process.folder_locks import claimed
-from fedbus.cli.experiments.display import simulate_and_show
+from fedbus.cli.experiments.display import print_table, simulate_and_show
 from fedbus.cli.experiments.options import Central, MetricNames
-from fedbus.cli.experiments.wide_table import print_table
 from fedbus.cli.shared.console import console, errors, print_progress
 from fedbus.cli.shared.interruption import INTERRUPTED
 from fedbus.cli.shared.run_options import print_notices

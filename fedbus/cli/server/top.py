@@ -31,7 +31,7 @@ from fedbus.cli.shared.console import console
 from fedbus.cli.shared.gateway_address import Gateway, find_gateway
 from fedbus.cli.shared.interruption import until_interrupted
 from fedbus.cli.shared.listed_runs import SUMMARISED_EVENTS, update_summaries
-from fedbus.cli.shared.redrawing import keep_drawing
+from fedbus.cli.shared.terminal_layout import keep_drawing
 from fedbus.status.liveness import QUIET_S
 from fedbus.system import AGENTS
 

@@ -1,15 +1,25 @@
-"""Fit the display of ``fedbus watch`` or ``fedbus top`` into the terminal.
+"""Fit the display of ``fedbus watch`` or ``fedbus top`` into the terminal, and redraw it without flicker.
 
 A *frame* has a head of fixed lines. The tables below it share the lines that are left.
 """
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from rich.console import Console, ConsoleOptions, RenderableType
+from rich.live import Live
 from rich.segment import Segment
+
+REFRESH_S = 0.25
+"""Seconds between two frames."""
+PAUSE_FACTOR = 10
+"""Pause at least this many times as long as a frame took to draw, so that drawing takes at most a tenth of a CPU."""
+HOLD, SHOW = "\x1b[?2026h", "\x1b[?2026l"
+"""Begin and end of a synchronised update. Terminals that support it do not flicker, and others ignore it."""
 
 Lines = list[list[Segment]]
 _COLUMN_GAP = 2
@@ -103,3 +113,20 @@ def _as_segments(lines: Lines, options: ConsoleOptions) -> Iterable[Segment]:
             shown = text.replace("…", "~").encode("ascii", "replace").decode() if options.ascii_only else text
             yield Segment(shown, style, control)
         yield Segment.line()
+
+
+async def keep_drawing(live: Live, picture: Callable[[int], RenderableType]) -> None:
+    """Draw ``picture`` again and again until cancelled. It is called with the number of lines that fit."""
+    console = live.console
+    width = console.width
+    while True:
+        began = time.monotonic()
+        if console.width < width:
+            # A narrower terminal has wrapped the lines of the last frame, so rich cannot find where it began.
+            console.clear()
+        width = console.width
+        console.file.write(HOLD)
+        live.update(picture(console.height - 1), refresh=True)
+        console.file.write(SHOW)
+        console.file.flush()
+        await asyncio.sleep(max(REFRESH_S, PAUSE_FACTOR * (time.monotonic() - began)))

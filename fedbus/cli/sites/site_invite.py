@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import datetime
+from itertools import zip_longest
 from typing import Annotated
 from urllib.parse import urlsplit
 
@@ -17,9 +18,10 @@ from fedbus.cli.shared.async_commands import asynchronous
 from fedbus.cli.shared.bus_commands import connected
 from fedbus.cli.shared.console import errors
 from fedbus.cli.sites.invitation import install_instructions
-from fedbus.cli.sites.qr_code import qr_rows
 from fedbus.coordinator.invitations import check_invitable, invite_sites
 
+_BLOCKS = {(0, 0): " ", (1, 0): "▀", (0, 1): "▄", (1, 1): "█"}
+"""The character for two cells above each other, of which 1 is dark. That makes the cells about square."""
 # A terminal's theme changes only the colours 0 to 15.
 _BLACK = 16
 _WHITE = 231
@@ -58,7 +60,7 @@ async def invite(
 def _print_link(link: str) -> None:
     """Print a link and its QR code, as comments of a shell."""
     typer.echo(f"# Or install nothing, and open this link in a browser:\n# {link}")
-    for row in qr_rows(link):
+    for row in _qr_rows(link):
         # Cameras expect dark on light, whatever the terminal's colours are. A file gets no colours.
         typer.echo("# " + typer.style(row, fg=_BLACK, bg=_WHITE))
 
@@ -102,3 +104,13 @@ def _checked_name(name: str) -> str:
             "a site name has 1 to 40 letters, digits, '-' and '_', and begins with a letter or digit"
             f"; {name[:50]!r} does not, or has letters beyond a to z"
         ) from None
+
+
+def _qr_rows(text: str) -> list[str]:
+    """Return the lines of a QR code with its margin, for dark characters on a light background."""
+    # Imported here, because it loads slowly, and most commands do not need it.
+    import segno
+
+    rows = [list(row) for row in segno.make_qr(text).matrix_iter()]
+    pairs = zip_longest(rows[::2], rows[1::2], fillvalue=[0] * len(rows))
+    return ["".join(_BLOCKS[cells] for cells in zip(upper, lower, strict=True)) for upper, lower in pairs]

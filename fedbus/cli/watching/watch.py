@@ -36,8 +36,8 @@ from fedbus.cli.shared.async_commands import asynchronous
 from fedbus.cli.shared.bus_commands import reached
 from fedbus.cli.shared.console import console, print_notice, print_warnings
 from fedbus.cli.shared.listed_labels import listed_labels
-from fedbus.cli.shared.redrawing import keep_drawing
 from fedbus.cli.shared.shared_options import RunArgument
+from fedbus.cli.shared.terminal_layout import keep_drawing
 from fedbus.cli.shared.token_options import for_researchers
 from fedbus.cli.watching.event_lines import detailed_line, log_line
 from fedbus.cli.watching.run_phrases import steps_after_a_round

@@ -10,7 +10,7 @@ from rich.live import Live
 
 from fedbus.bus.process.logs import configure
 from fedbus.cli.shared.console import PlainConsole
-from fedbus.cli.shared.redrawing import HOLD, SHOW, keep_drawing
+from fedbus.cli.shared.terminal_layout import HOLD, SHOW, keep_drawing
 from tests.conftest import wait_for
 
 

@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.cli.experiments.wide_table import print_table
+from fedbus.cli.experiments.display import print_table
 from fedbus.cli.shared.console import console
 from fedbus.experiments.cross_validation import Fold
 from fedbus.experiments.fold_results import FoldResults
