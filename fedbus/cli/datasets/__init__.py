@@ -1,4 +1,4 @@
 """The commands that prepare datasets, labels and training artifacts.
 
-Open ``data.py`` first for ``fedbus data``, and ``artifacts.py`` for ``fedbus artifacts``.
+``fedbus.preparing`` does most of the work. Open ``data.py`` first, and ``artifacts.py`` for ``fedbus artifacts``.
 """

@@ -1,5 +1,5 @@
-"""The commands that report, export, record and replay a run.
+"""The commands that read a run from the bus or a recording, and report, export or replay it.
 
-They mostly print what ``fedbus.models`` computes. Open ``report.py`` first, whose summary also ends a
-simulation.
+``fedbus.reports``, ``fedbus.models`` and ``fedbus.replays`` do the work. Open ``report.py`` first, whose summary also
+ends a simulation.
 """

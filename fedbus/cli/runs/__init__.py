@@ -1,1 +1,1 @@
-"""The commands that start, list, show and cancel runs. Open ``runs.py`` first, which starts runs and rounds."""
+"""The commands that start, list, show and cancel runs. Open ``run_start.py`` first, which also starts rounds."""

@@ -1,10 +1,5 @@
-"""The commands that run and maintain broker, agents and clients.
+"""The commands that run, watch and maintain broker, agents and clients.
 
-Open ``serve.py`` first, which has ``fedbus up``.
-
-- Processes: ``serve``, ``reload`` and ``local_instance``.
-- Clients: ``clients``, ``clients_option``, ``started_clients``, ``client_list`` and ``client_package``.
-- Access: ``token``, ``nats_config`` and ``audit_trail``.
-- Monitoring: ``top`` collects the state in ``bus_view``, and ``bus_picture`` draws it.
-- Upkeep: ``doctor``, ``dlq`` and ``maintenance``.
+``fedbus.system`` runs the processes. Open ``serve.py`` first, which has ``fedbus up``. Later commands in the same
+folder find that server by themselves, and ``local_instance.py`` attaches an agent, a shell or a browser to it.
 """

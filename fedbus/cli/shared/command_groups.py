@@ -86,7 +86,7 @@ _HELP_ALL = _help_all_option()
 
 
 class FedbusGroup(TyperGroup):
-    """A group with a short and a complete help."""
+    """The class of every group of commands. Its ``--help`` has one sentence for each, and ``--help-all`` has all."""
 
     def get_params(self, ctx: Any) -> list[Any]:
         """Add ``--help-all``."""
@@ -119,7 +119,7 @@ class SitesPart(FedbusGroup):
 
 
 class FedbusCommand(TyperCommand):
-    """A command with a short and a complete help, which also accepts a token in a file."""
+    """The class of every command. It adds ``--help-all`` and the options for a token, and words the errors."""
 
     def __init__(self, *arguments: Any, **attributes: Any) -> None:
         super().__init__(*arguments, **attributes)

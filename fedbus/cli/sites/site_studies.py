@@ -46,7 +46,7 @@ def studies(name: StudyName = "", out: Folder = Path()) -> None:
     if name:
         _print_study(book, book.named(name))
     else:
-        _print_table(book)
+        _print_studies(book)
     _print_held_back(book)
 
 
@@ -122,7 +122,7 @@ def _book_in(folder: Path) -> StudyBook:
     return StudyBook(folder)
 
 
-def _print_table(book: StudyBook) -> None:
+def _print_studies(book: StudyBook) -> None:
     requests = book.requests()
     # Only a site with a privacy budget has a ledger.
     ledger = Ledger.of_site(book.folder)
