@@ -273,14 +273,14 @@ def test_the_command_for_a_form_starts_the_same_run(monkeypatch: pytest.MonkeyPa
     from typer.testing import CliRunner
 
     from fedbus.cli.main import app
-    from fedbus.cli.runs import run_start as runs
+    from fedbus.cli.runs import run_start
 
     started: list[Any] = []
 
     async def start(run: str, file: Any, go: bool) -> None:
         started.append((run, file.config, go))
 
-    monkeypatch.setattr(runs, "_run_start", start)
+    monkeypatch.setattr(run_start, "_run_start", start)
     changed = {
         **{"users": "7", "images_per_user": "3", "rounds": "2", "seed": "9", "strategy": "fedadam", "fraction": "0.5"},
         **{"quorum.fraction": "0.5", "quorum.deadline_s": "20", "quorum.grace_s": "1", "labelling.error_rate": "0.1"},

@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.settings import SettingsError
 from fedbus.bus.process.tasks import background
-from fedbus.cli.server import client as clients
+from fedbus.cli.server import client as command
 from tests.conftest import wait_for
 from tests.vectors.protection import protection_cases
 
@@ -61,12 +61,12 @@ async def test_the_command_prints_each_refusal_of_its_clients_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     printed, logs = list[str](), [tmp_path / name for name in ("missing", "text", "json")]
-    monkeypatch.setattr(clients, "CHECK_S", 0.01)
-    monkeypatch.setattr(clients.errors, "print", lambda line, **_: printed.append(line))
+    monkeypatch.setattr(command, "CHECK_S", 0.01)
+    monkeypatch.setattr(command.errors, "print", lambda line, **_: printed.append(line))
     first, second = (f"{REFUSED_RUN} {run}: no masks" for run in "ab")
     logs[1].write_text(f"joined\nWARNING: {first}\n")
     logs[2].write_text(f'{{"message": "{first}"}}\n{{"message": "{second}"}}\n')
-    async with background(clients._print_refusals(logs)):
+    async with background(command._print_refusals(logs)):
         await wait_for(lambda: second in printed)
     assert printed == [first, second]
 
