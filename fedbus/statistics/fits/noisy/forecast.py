@@ -2,6 +2,8 @@
 
 The estimate compares the variance of the noise with the sampling variance of the rows, so that people can decide before
 they spend any privacy budget. ``benchmarks.fits.coverage`` compares the estimate with simulations.
+
+It uses only the numbers of rows, sites and effects, so it is too hopeful for a rare class.
 """
 
 from __future__ import annotations
