@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import re
+import tomllib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -39,8 +40,8 @@ from tests.broker.gateway.rights_world import REASON, SCORE, FullRun, config_wit
 from tests.conftest import wait_for
 from tests.support import builders
 
-DOCS = Path(__file__).parents[3] / "docs"
-MANUAL = (DOCS / "operate" / "tokens.md").read_text()
+MANUAL = (Path(__file__).parents[3] / "docs" / "operate" / "tokens.md").read_text()
+PATHS_BY_KIND = tomllib.loads(Path(__file__).with_name("path_kinds.toml").read_text())
 UNLISTED_OBJECTS = {
     "run.started:server_state",
     "run.started:forked_from.server_state",
@@ -86,11 +87,12 @@ KIND_OF = {
     for kind, row in table_under("Kinds").items()
     for name in re.findall("`(.*?)`", row["events and objects"])
 }
-KIND_OF_REQUEST = dict(re.findall(r"(?m)^\| `(.+?)` \| (.*?) \|", (DOCS / "reference" / "http.md").read_text()))
+KIND_OF_PATH = {path: kind for kind, paths in PATHS_BY_KIND.items() for path in paths}
 
 
 def kind_of_request(request: str) -> str:
-    return KIND_OF_REQUEST[request] or "public"
+    """Return the kind that ``path_kinds.toml`` gives a request such as "GET /me"."""
+    return KIND_OF_PATH.get(request) or KIND_OF_PATH.get(request.split()[1], "missing in path_kinds.toml")
 
 
 @dataclass
@@ -181,12 +183,18 @@ def test_every_token_path_event_and_object_has_a_rule() -> None:
     assert {tuple(sorted(row)) for row in RUNS.values()} == {tuple(sorted(get_args(Bearer)))}
     assert {kind: set(tokens) for kind, tokens in KINDS.items()} == {**RIGHTS, "secrets": set()}
     assert set(RIGHTS) == set(get_args(Kind))
-    assert KIND_OF_REQUEST == REQUESTS
     own_events = [event for event in payloads() if event.__module__.startswith("fedbus.")]
     assert {event: KIND_OF[event.TYPE] for event in (*own_events, events.Progress)} == EVENT_KINDS
     objects = {path for event in own_events for path in fields_with_objects(event, f"{event.TYPE}:")}
     objects |= {*fields_with_objects(RunDataset, "run.started:dataset."), "run.started:artifacts.files"}
     assert objects - UNLISTED_OBJECTS == {name for name in KIND_OF if ":" in name}
+
+
+def test_every_route_declares_the_kind_that_is_listed_by_hand() -> None:
+    declared = {request: kind or "public" for request, kind in REQUESTS.items()}
+    assert declared == {request: kind_of_request(request) for request in REQUESTS}
+    assert set(KIND_OF_PATH) <= {*REQUESTS, *(request.split()[1] for request in REQUESTS)}
+    assert len(KIND_OF_PATH) == sum(len(paths) for paths in PATHS_BY_KIND.values()), "a path is listed twice"
 
 
 async def answer(http: httpx2.AsyncClient, request: str, headers: dict[str, str], run: str = "") -> tuple[int, str]:
