@@ -37,6 +37,19 @@ def test_a_recording_replays_and_keeps_its_figures(kind: str, commit: str, tmp_p
     assert new["confusion"] == old["confusion"]
 
 
+@pytest.mark.parametrize("package", ["agents.core.strategies", "fedbus.agents.core.strategies"])
+def test_a_recording_replays_if_it_names_its_strategy_by_a_module_that_is_gone(package: str, tmp_path: Path) -> None:
+    path = unpack_sample("recordings", "b24d00ce7", tmp_path) / "recording.jsonl"
+    # A run stores such a name if a program has passed the class itself.
+    name = f"{package}.anchored:Anchored"
+    path.write_text(path.read_text().replace('"strategy":"anchored"', f'"strategy":"{name}"'))
+
+    recording = replayed_to_its_bits(path)
+
+    assert next(recording.events()).data.config.strategy == name
+    assert recording.report().status == "completed"
+
+
 def test_all_readers_get_the_class_means_that_the_events_lack(tmp_path: Path) -> None:
     path = unpack_sample("recordings", "6a2ee15", tmp_path) / "recording.jsonl"
     assert b'"recall"' not in path.read_bytes()
