@@ -88,7 +88,7 @@ class _Experiment:
 
 
 class Sweep(_Experiment):
-    """The results of a sweep. Notebooks display them as a table.
+    """The scores of ``fedbus.sweep``, for each combination of settings and each seed. Notebooks show a table.
 
     Attributes:
         digest: SHA-256 over the final models of all runs. The same sweep has the same one.
@@ -158,7 +158,7 @@ class Sweep(_Experiment):
 
 
 class Comparison(_Experiment):
-    """The result of a comparison of A and B.
+    """How much two methods differ, from runs of A and B that ``fedbus.compare`` has paired by their seeds.
 
     Attributes:
         verdict: The result as a sentence.
@@ -199,7 +199,7 @@ class Comparison(_Experiment):
 
 
 class CrossValidation(_Experiment):
-    """The results of all folds. Print it for a summary.
+    """How well a model serves users who did not train it, from ``fedbus.cross_validate``. Print it for a summary.
 
     Attributes:
         mean: Mean over the folds of the first metric: by default the last round's accuracy (a fraction of 1) or R².

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 class Recording:
-    """A recorded run, which ``fedbus.load_recording`` returns.
+    """A run's file, as ``fedbus.load_recording`` reads it. It has a live run's view and tables, but needs no broker.
 
     Attributes:
         name: Name of the run.

@@ -36,7 +36,7 @@ from fedbus.statistics.paper.entries import tally
 
 @dataclass(frozen=True)
 class Event:
-    """An event of a run.
+    """One step of a run, such as an update or a new model. A run's views and reports follow from its events.
 
     Attributes:
         sequence: Sequence number in the stream, which all runs share.
@@ -58,7 +58,7 @@ class Event:
 
 
 class Report(RunReport):
-    """The content of ``report.json`` as typed fields. Notebooks display it as a table."""
+    """A run's scores, costs and warnings: ``report.json`` as typed fields. Notebooks display it as a table."""
 
     def __repr__(self) -> str:
         warnings = "".join(f"warning: {escaped(with_local_pages(line))}\n" for line in self.warnings)

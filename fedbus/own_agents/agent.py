@@ -33,7 +33,7 @@ MAX_NAME = 40
 
 
 class OwnAgent[Argument](ABC):
-    """An agent around a function that takes an ``Argument``."""
+    """An agent around a user's function of an ``Argument``. The same handler serves the broker and recordings."""
 
     _ROLE: ClassVar[str]
     _RESULTS: ClassVar[tuple[type[Payload], ...]] = ()

@@ -73,7 +73,7 @@ class Predictions:
 
 
 class Evaluator(OwnAgent[RoundModel]):
-    """An agent that replaces the built-in evaluator.
+    """An agent that scores each round's model by your function's predictions. The built-in evaluator must not run.
 
     Args:
         name: The name under which reports show it.

@@ -59,7 +59,7 @@ class UserExamples:
 
 
 class Labeller(OwnAgent[UserExamples]):
-    """An agent that replaces the built-in labeller.
+    """An agent that labels each user's examples with your function. The built-in labeller must not run.
 
     Args:
         name: The name under which reports show it.

@@ -1,6 +1,6 @@
 """Write a file that somebody downloads from the dashboard: a zipped model, the rounds as CSV, or the report.
 
-``dashboard/downloads.py`` starts this program as a process, and sends it the request as JSON on standard input. A
+``downloads.py`` starts this program as a process, and sends it the request as JSON on standard input. A
 failure is one line on standard output, and an exit code.
 """
 

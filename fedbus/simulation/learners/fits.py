@@ -40,7 +40,7 @@ from fedbus.statistics.prepared_rows import PreparedRows
 
 
 class SimulatedContributors(SimulatedLearner):
-    """Computes the sums of all users."""
+    """The learner of a fit. In place of a trained update, each user returns sums over its rows."""
 
     engine = "sums native"
 
