@@ -1,4 +1,4 @@
-"""The results of a study, from which its report, files and data frames follow."""
+"""The results of a study, from which its report, files and data frames follow. Open ``inference.py`` first."""
 
 from __future__ import annotations
 
