@@ -115,7 +115,8 @@ def _stream_exports(names: Mapping[str, str]) -> list[_Block]:
     importers = list(others.values())
     requests = [subject for role in others for subject in _requests_of(role)]
     stored = _widest(subject for subject in requests if not covers(_JETSTREAM, subject))
-    # Pulling events and reading objects have several replies.
+    # Pulling events and reading objects have several replies. NATS forwards them for two minutes by default, so a
+    # pull has to expire within that time.
     exports: list[_Block] = [{"service": _JETSTREAM, "response_type": "stream", "accounts": importers}]
     exports += [{"service": subject, "accounts": importers} for subject in stored]
     exports += [{"stream": _inboxes(role), "accounts": [name]} for role, name in others.items()]

@@ -2,6 +2,7 @@
 
 The tables in docs/reference/protocol.md are generated from this module. Programs rely on the codes, including the
 reasons of closed connections, so codes never change. The explanations are for people and may change.
+A new code needs a line here, and a section in docs/reference/errors.md.
 """
 
 from __future__ import annotations

@@ -102,7 +102,10 @@ LOOP = torch.ops.fedbus.loop.default
 
 
 class RecurrentLayersAsLoops(TorchFunctionMode):
-    """Computes ``torch.nn.LSTM``, ``GRU`` and ``RNN`` with `LOOP`, unless they have projections or packed inputs."""
+    """Computes ``torch.nn.LSTM``, ``GRU`` and ``RNN`` with `LOOP`, unless they have projections or packed inputs.
+
+    An LSTM with ``proj_size`` is therefore exported as a copy for each time step, which can take minutes.
+    """
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         name = getattr(func, "__name__", "")
