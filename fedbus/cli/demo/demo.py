@@ -33,14 +33,7 @@ from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.subjects import events_of_type
-from fedbus.cli.demo.cached_labels import EarlierLabels, users_photos
-from fedbus.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, DemoFolder, demo_folder, remove_earlier_logs
-from fedbus.cli.demo.demo_objects import store_for_demo
-from fedbus.cli.demo.demo_outputs import write_results
-from fedbus.cli.demo.demo_room import check_demo_room
-from fedbus.cli.demo.demo_summary import closing_lines
-from fedbus.cli.demo.expected_time import expected_time
-from fedbus.cli.demo.one_pass import Wait, has_one_pass, opening_encoder, passing_photos
+from fedbus.cli.demo.summary import closing_lines
 from fedbus.cli.server.clients_option import given_clients
 from fedbus.cli.server.started_clients import StartedClients
 from fedbus.cli.shared.console import console, errors, print_notice, print_warnings
@@ -53,8 +46,13 @@ from fedbus.cli.shared.terminal_listener import TerminalListener
 from fedbus.cli.watching.watch import follow_to_the_end, run_display
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import PreparationError
-from fedbus.demo.held_out_features import computing_features
+from fedbus.demo.cached_labels import EarlierLabels, users_photos
+from fedbus.demo.expected_time import expected_time
+from fedbus.demo.folder import LOG_FOLDER, STATE_FOLDER, DemoFolder, demo_folder, remove_earlier_logs
 from fedbus.demo.labeller_ahead import LabellingAhead, labelling_ahead
+from fedbus.demo.outputs import write_results
+from fedbus.demo.overlaps import Wait, computing_features, has_one_pass, opening_encoder, passing_photos
+from fedbus.demo.storage import check_demo_room, store_for_demo
 from fedbus.preparing.checks.run_data import read_sources
 from fedbus.preparing.labels.photo_labels import download_labeller
 from fedbus.preparing.models.pretrained import has_backbone

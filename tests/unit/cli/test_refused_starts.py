@@ -19,8 +19,8 @@ from fedbus.cli.main import app
 from fedbus.preparing.server_run import RunOnServer
 from fedbus.sites.records.audit import SENT_LOG
 from tests.support.folders import content_of
-from tests.unit.cli.demo.test_demo_folder import interrupt
 from tests.unit.data.pictures import picture, save
+from tests.unit.demo.test_folder import interrupt
 
 
 @pytest.fixture

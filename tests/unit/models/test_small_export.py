@@ -18,9 +18,9 @@ from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.exported.session import ExportedSession
 from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
-from fedbus.cli.demo.demo_folder import demo_folder
-from fedbus.cli.demo.demo_outputs import keep_for_export
 from fedbus.data.dataset import load_dataset
+from fedbus.demo.folder import demo_folder
+from fedbus.demo.outputs import keep_for_export
 from fedbus.models.export import INFERENCE, replacing_export, write_model
 from fedbus.models.run_model import ExportFormat
 from fedbus.requests.sources import RunSources

@@ -20,7 +20,6 @@ from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.artifacts.engines.step import StepEngine
-from fedbus.cli.demo.demo_folder import demo_folder
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.dataset import MANIFEST_NAME, Dataset, write_manifest
 from fedbus.data.errors import ClassNamesError
@@ -28,6 +27,7 @@ from fedbus.data.image_format import Resizing
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_sources
+from fedbus.demo.folder import demo_folder
 from fedbus.experiments.comparisons.sides import both_sides
 from fedbus.labels.label_list import LabelList
 from fedbus.preparing.labels.photo_labels import note_crop

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.cli.demo.demo_outputs import written_models
+from fedbus.demo.outputs import written_models
 from fedbus.runs.views.agreement import GroupAgreement, agreement_of
 from tests.vectors.run_views import with_labeller
 

@@ -19,8 +19,8 @@ from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
-from fedbus.cli.demo.demo_outputs import MOST_RECORDED_BYTES
 from fedbus.dashboard.forms.new_run import as_command, read_form
+from fedbus.demo.outputs import MOST_RECORDED_BYTES
 from fedbus.preparing.models.recommended import ENCODING, WHITENING, recommended_settings
 from fedbus.preparing.preparer import RunPreparer
 from fedbus.requests.request import RunRequest

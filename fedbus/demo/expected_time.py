@@ -1,23 +1,43 @@
 """Estimate how long a run takes whose model has frozen layers, so that ``fedbus demo`` can say so before it starts.
 
-Every cost is a multiple of a time that ``machine_pace`` measures on this machine: a native *pass* of the frozen layers,
+Every cost is a multiple of a time that ``measure_pace`` takes on this machine: a native *pass* of the frozen layers,
 or a reference *product*. Passes cannot be the only unit. The labeller's time does not depend on the trained model, and
 a browser lacks the instructions that make passes fast on some processors.
 """
 
 from __future__ import annotations
 
+import time
+import timeit
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from statistics import fmean
 from typing import NamedTuple
+
+import numpy as np
 
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
-from fedbus.artifacts.manifest import ENCODER_KEY, ENCODER_PREFIX, VIT_PREFIX, ArtifactManifest, load_manifest
-from fedbus.cli.demo.machine_pace import PRODUCT_SIDE, Pace, measure_pace, pace_without_passes
+from fedbus.agents.runtime.engines import open_engine
+from fedbus.agents.runtime.machine import available_cores
+from fedbus.artifacts.engines.runtimes import machine_runtime
+from fedbus.artifacts.manifest import (
+    ENCODER_KEY,
+    ENCODER_PREFIX,
+    VIT_PREFIX,
+    ArtifactManifest,
+    artifact_paths,
+    load_manifest,
+)
 from fedbus.data.dataset import load_dataset
 from fedbus.data.true_classes import classes_of_folders
 from fedbus.requests.sources import RunSources
 from fedbus.runs.views.pace import about
 from fedbus.system.client_mix import ClientMix
+
+PRODUCT_SIDE = 512
+"""Rows and columns of the two matrices of the reference product."""
 
 LABELLED_SHARE = 0.8
 """Share of the photos about which a labeller is sure."""
@@ -41,6 +61,21 @@ START_AND_REPORT_PRODUCTS = 450.0
 SHORTEST_S = 60.0
 """Runs that label and train in less time need no estimate."""
 _START_AND_REPORT = "start and report"
+
+
+class Pace(NamedTuple):
+    """The speed of a machine.
+
+    Attributes:
+        pass_s: seconds in which a core runs a model's frozen layers on one example, with the native engine.
+        product_s: seconds in which a core computes the reference product.
+        has_openvino: whether large encoders run in OpenVINO, with instructions that the reference product lacks.
+    """
+
+    cores: int
+    pass_s: float
+    product_s: float
+    has_openvino: bool = False
 
 
 class Workload(NamedTuple):
@@ -168,3 +203,33 @@ def _sentence(parts: dict[str, float], config: RunConfig, mix: ClientMix) -> str
     if mix.browser and mix.native:
         later = "later rounds may take as long, because browser and native clients share no results"
     return f"{total}. Round 1 runs the backbone for all {noun_for_examples(config.kind)}; {later}"
+
+
+def pace_without_passes() -> Pace:
+    """Return the speed of this machine while all its cores compute, with 0 for the time of a pass."""
+    cores = available_cores()
+    with ThreadPoolExecutor(cores) as pool:
+        product_s = fmean(pool.map(_seconds_of, [_product] * cores))
+    return Pace(cores, 0.0, product_s, has_openvino=machine_runtime() is not None)
+
+
+def measure_pace(manifest: ArtifactManifest, folder: Path) -> Pace:
+    """Return the speed of this machine while all its cores compute, for the artifacts in a folder."""
+    pace = pace_without_passes()
+    # Cores may share their arithmetic units or their power. A pass on each would need a copy of the model for each.
+    crowding = max(1.0, pace.product_s / _seconds_of(_product))
+    engine = open_engine(manifest, artifact_paths(manifest, folder))
+    example = np.ones((1, *manifest.model.input_shape), np.float32)
+    pass_s = _seconds_of(lambda: engine.features(example))
+    return pace._replace(pass_s=pass_s * crowding)
+
+
+def _product() -> object:
+    matrix = np.ones((PRODUCT_SIDE, PRODUCT_SIDE), np.float32)
+    # Unlike BLAS, einsum has one thread and 128-bit vectors on every processor, as WebAssembly does.
+    return np.einsum("ik,jk", matrix, matrix)
+
+
+def _seconds_of(work: Callable[[], object]) -> float:
+    # Processor time leaves out programs that happen to run beside this one.
+    return min(timeit.repeat(work, timer=time.thread_time, number=1, repeat=2))

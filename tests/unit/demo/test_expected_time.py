@@ -6,8 +6,7 @@ import pytest
 
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec, RunConfig
 from fedbus.class_sums.settings import with_one_pass
-from fedbus.cli.demo.expected_time import Workload, seconds_of_steps
-from fedbus.cli.demo.machine_pace import Pace
+from fedbus.demo.expected_time import Pace, Workload, seconds_of_steps
 from fedbus.system.client_mix import ClientMix
 from tests.support import builders
 

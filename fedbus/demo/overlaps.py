@@ -11,22 +11,28 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager
+from threading import Event
 
 import numpy as np
 
+from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.image_encoder import open_encoder
 from fedbus.agents.labeller.label_images import raw_labels_in_groups
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.model_cache import earlier_build, siglip_artifacts
 from fedbus.artifacts.class_texts import class_descriptions
+from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.process.tasks import background
 from fedbus.cli.shared.progress_bar import progress_bar
-from fedbus.data.dataset import StoredImages
+from fedbus.data.dataset import StoredImages, load_dataset
+from fedbus.data.user_dataset import decode_examples
 from fedbus.preparing.checks.run_data import ReadSources
 from fedbus.requests.request import RunRequest
+from fedbus.requests.sources import RunSources
 
 Wait = Callable[[], Awaitable[None]]
 _REFRESH_S = 0.5
@@ -84,3 +90,29 @@ async def passing_photos(data: ReadSources, labelling: LabellingSpec) -> AsyncIt
 
     async with background(label()) as passes:
         yield finish
+
+
+@contextmanager
+def computing_features(sources: RunSources) -> Iterator[None]:
+    """Compute features in a thread until the block ends. The evaluator computes the rest, and reports any error."""
+    # Copy the examples now, because the labelling may replace their files.
+    examples, _ = decode_examples(load_dataset(sources.evaluated_on, verify=False).encoded(with_labels=True), None)
+    has_ended = Event()
+
+    def compute() -> None:
+        # A damaged file must not leave wrong features in the cache.
+        manifest = load_manifest(sources.artifacts, verify=True)
+        files = artifact_paths(manifest, sources.artifacts)
+        engine = open_remembering(manifest, files, choice=choose(offered=manifest.engines))
+        task_type = open_task_type(manifest.kind, manifest.model)
+        for example in examples:
+            if has_ended.is_set():
+                return
+            engine.features(task_type.inputs(example[None]))
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(compute)
+        try:
+            yield
+        finally:
+            has_ended.set()

@@ -8,6 +8,7 @@ import json
 import re
 import shutil
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 
@@ -17,15 +18,21 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.setting_tables import Settings, flat
+from fedbus.artifacts.errors import ManifestError
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.store_format import STORE_FORMAT
-from fedbus.bus.process.files import is_temporary, remove_half_written, write_atomically
+from fedbus.bus.process.files import is_temporary, link_or_copy, remove_half_written, write_atomically
 from fedbus.bus.process.folder_format import read_format
 from fedbus.bus.process.folder_locks import FolderBusyError, claimed
 from fedbus.bus.process.outputs import Output, OutputTakenError
 from fedbus.bus.process.private import private_folder
-from fedbus.cli.demo.demo_outputs import check_demo_outputs
-from fedbus.cli.demo.earlier_data import EarlierData
+from fedbus.bus.process.receipts import RECEIPT
 from fedbus.cli.shared.console import console, print_notice
+from fedbus.data.dataset import HELD_OUT, JOURNAL_NAME, MANIFEST_NAME, SCHEMA_NAME, USERS, read_manifest
+from fedbus.data.errors import DatasetError
+from fedbus.demo.outputs import check_demo_outputs
+from fedbus.preparing.models.default import MODEL_FOLDER
+from fedbus.preparing.raw_sources import STAMP
 from fedbus.requests.given_classes import given_classes
 from fedbus.requests.manifest_cache import manifest_in
 from fedbus.requests.sources import RunSources
@@ -49,6 +56,9 @@ _EARLIER_DATA = ".fedbus-earlier-data"
 _REPLACED = "replaced"
 """Folder in ``STATE_FOLDER`` with the state of an interrupted run, until the run that replaces it has started."""
 _RUNS = Path("runs")
+_FOLDERS = (USERS, HELD_OUT, MODEL_FOLDER, "")
+_WHOLE = "whole"
+"""File that marks a complete copy."""
 
 
 class _Demo(BaseModel):
@@ -304,3 +314,62 @@ def _remove_empty(*folders: Path) -> None:
     for folder in folders:
         with contextlib.suppress(OSError):
             folder.rmdir()
+
+
+class EarlierData:
+    """A copy, in the folder ``copy``, of what a preparation may replace in the folder ``data``.
+
+    The results of an earlier demo need their datasets and model for exports. A demo without results puts them back.
+    """
+
+    def __init__(self, data: Path, copy: Path) -> None:
+        self._data = data
+        self._copy = copy
+
+    def keep(self) -> None:
+        """Make the copy. Links suffice, because a preparation gives new content a new file."""
+        self.drop()
+        for name in _FOLDERS:
+            (self._copy / name).mkdir(parents=True, exist_ok=True)
+            for file in _prepared_files(self._data / name):
+                link_or_copy(file, self._copy / name / file.name)
+        (self._copy / _WHOLE).touch()
+
+    def restore(self) -> None:
+        """Undo all preparations since ``keep``, if there is a copy, and drop that."""
+        if (self._copy / _WHOLE).exists():
+            for name in _FOLDERS:
+                _restore(self._copy / name, self._data / name)
+        self.drop()
+
+    def drop(self) -> None:
+        """Delete the copy."""
+        (self._copy / _WHOLE).unlink(missing_ok=True)
+        shutil.rmtree(self._copy, ignore_errors=True)
+
+
+def _restore(copy: Path, folder: Path) -> None:
+    present = _prepared_files(folder)
+    for file in present:
+        file.unlink()
+    for file in _prepared_files(copy):
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / file.name).unlink(missing_ok=True)
+        link_or_copy(file, folder / file.name)
+    if present:
+        with suppress(OSError):
+            folder.rmdir()
+
+
+def _prepared_files(folder: Path) -> list[Path]:
+    """Return the files of a dataset or a model. With ``--out .``, the folder may have the operator's own files too."""
+    names = {STAMP, RECEIPT}
+    for description in (MANIFEST_NAME, JOURNAL_NAME):
+        with suppress(DatasetError, OSError):
+            dataset = read_manifest(folder / description)
+            names |= {description, *(part.path for part in dataset.parts)}
+            if dataset.table is not None:
+                names.add(SCHEMA_NAME)
+    with suppress(ManifestError, OSError):
+        names |= {MANIFEST_NAME, *(file.path for file in load_manifest(folder, verify=False).files.values())}
+    return [folder / name for name in sorted(names) if (folder / name).is_file()]

@@ -1,4 +1,4 @@
-"""Store a demo's data and model, without the copies that are needless on one machine."""
+"""Store a demo's data and model without the copies that are needless on one machine, and check the room for them."""
 
 from __future__ import annotations
 
@@ -9,10 +9,15 @@ from fedbus.agents.client.objects import default_cache, object_path
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.engines import choose
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.bus.broker.full_disk import USABLE_SHARE
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.large_files import folder_for_large_files
 from fedbus.bus.process.private import private_folder
+from fedbus.data.dataset import MANIFEST_NAME
+from fedbus.data.size_limits import Need, bytes_below, check_room
 from fedbus.preparing.models.pretrained import all_pretrained
+from fedbus.requests.manifest_cache import manifest_in
 from fedbus.requests.sources import RunSources, StoredSources
 from fedbus.starting.stored_sources import put_artifacts, put_sources, store_sources
 from fedbus.system.client_mix import ClientMix
@@ -47,3 +52,22 @@ def _link_for_clients(artifacts: Path) -> None:
     for file in choose(offered=manifest.engines).files(manifest).values():
         with suppress(FileExistsError):
             object_path(cache, file.ref).hardlink_to(artifacts / file.path)
+
+
+def check_demo_room(config: RunConfig, sources: RunSources, mix: ClientMix, store: Path) -> None:
+    """Raise PreparationError if a disk is too small, because a broker in ``store`` would wait for room without end."""
+    if not all((folder / MANIFEST_NAME).is_file() for folder in (sources.users, sources.evaluated_on)):
+        # Reading the data explains what is missing.
+        return
+    users = manifest_in(sources.users)
+    used = min(len(users.entries), config.users * config.images_per_user)
+    of_users = used * users.form.nbytes
+    of_tests = len(manifest_in(sources.evaluated_on).entries) * users.form.nbytes
+    # An earlier run may have left the same examples in the broker's folder, or in the cache.
+    in_broker = of_users + of_tests - bytes_below(store)
+    needs = [Need(store, int(in_broker / USABLE_SHARE)), Need(folder_for_large_files(), of_tests)]
+    if mix.native:
+        # An account without a home has no cache folder.
+        with suppress(RuntimeError):
+            needs.append(Need(default_cache(), of_users - bytes_below(default_cache())))
+    check_room("the demo", needs)

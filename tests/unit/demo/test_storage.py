@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.cli.demo.demo_room import check_demo_room
 from fedbus.data.errors import PreparationError
+from fedbus.demo.storage import check_demo_room
 from fedbus.requests.resolving import resolve
 from fedbus.requests.sources import RunSources
 from fedbus.system.client_mix import ClientMix

@@ -15,12 +15,12 @@ from fedbus.bus.process.files import link_or_copy
 from fedbus.bus.process.outputs import Output, together
 from fedbus.bus.process.receipts import RECEIPT
 from fedbus.bus.process.systems import create_private_folder
-from fedbus.cli.demo.demo_objects import store_whole_model
 from fedbus.cli.shared.console import console
 from fedbus.cli.shared.listed_labels import listed_labels
 from fedbus.cli.shared.progress_bar import busy_with
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import size_text
+from fedbus.demo.storage import store_whole_model
 from fedbus.models.export import check_model_outputs, remove_export, write_model
 from fedbus.models.run_model import ExportFormat, fetched_model
 from fedbus.preparing.models.pretrained import all_pretrained

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.cli.demo.demo_summary import closing_lines
+from fedbus.cli.demo.summary import closing_lines
 from fedbus.reports.build import build_report
 from fedbus.reports.saved_report import SavedReport
 from tests.vectors.run_views import with_labeller

@@ -11,9 +11,9 @@ from fedbus.agents.core.labels.labels import RawLabel
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.cache import open_cache
-from fedbus.cli.demo.cached_labels import EarlierLabels
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import USERS
+from fedbus.demo.cached_labels import EarlierLabels
 
 PHOTOS = np.arange(5, dtype=np.uint8).reshape(5, 1, 1, 1)
 

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import shutil
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 from fedbus.bus.errors import PortTakenError
 from fedbus.bus.process.folder_locks import FolderBusyError
 from fedbus.bus.process.outputs import OutputTakenError
-from fedbus.cli.demo.demo_folder import LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
+from fedbus.data.dataset import HELD_OUT, USERS, DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import Preparation
+from fedbus.demo.folder import LOG_FOLDER, STATE_FOLDER, EarlierData, demo_folder, remove_earlier_logs
 from fedbus.preparing.datasets.from_files import prepare_data
 from fedbus.requests.sources import RunSources, TrueLabel
 from fedbus.runs.lookup import RECORDING
@@ -184,3 +187,44 @@ def test_an_unfinished_demo_keeps_its_state_until_another_one_takes_the_folder(
         demo.note_start()
         assert not any(tmp_path.rglob("nats"))
     assert content_of(tmp_path) == {}
+
+
+def prepare(folder: Path, rows: int) -> None:
+    header = DatasetManifest(name="x", licence="x", notice="", classes=("a", "b"), values=1)
+    entries = [ExampleEntry(id=str(row), source="", label="a") for row in range(rows)]
+    write_dataset(folder, header, entries, np.full((rows, 1), rows, np.float32))
+
+
+def tree_of(folder: Path) -> dict[Path, bytes | bool]:
+    return {path: path.is_dir() or path.read_bytes() for path in folder.rglob("*")}
+
+
+def test_the_earlier_dataset_returns_a_new_one_goes_and_own_files_stay(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    earlier = EarlierData(data, tmp_path / "copy")
+    prepare(data / USERS, 3)
+    before = tree_of(tmp_path)
+    earlier.keep()
+    prepare(data / USERS, 5)
+    prepare(data / HELD_OUT, 2)
+    notes = data / USERS / "notes.txt"
+    notes.write_text("mine")
+    for _ in range(2):
+        earlier.restore()
+        assert tree_of(tmp_path) == before | {notes: b"mine"}
+
+
+def test_a_copy_that_was_interrupted_or_is_outdated_replaces_nothing(tmp_path: Path) -> None:
+    data, copy = tmp_path / "data", tmp_path / "copy"
+    earlier = EarlierData(data, copy)
+    prepare(data / HELD_OUT, 2)
+    earlier.keep()
+    shutil.rmtree(data)
+    prepare(data / USERS, 3)
+    before = tree_of(data)
+    earlier.keep()
+    earlier.restore()
+    assert tree_of(data) == before
+    (copy / USERS).mkdir(parents=True)
+    earlier.restore()
+    assert (tree_of(data), copy.exists()) == (before, False)
