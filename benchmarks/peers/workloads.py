@@ -24,7 +24,7 @@ from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.sources.image_classifier import load_base
 from fedbus.artifacts.train_mode import parse_mode
-from fedbus.preparing.checks.run_data import read_sources, user_name
+from fedbus.preparing.checks.run_data import read_run_data, user_name
 from fedbus.requests.sources import RunSources
 from tests.support.resolving import resolve_settings
 
@@ -118,7 +118,7 @@ def prepare(workload: Workload, folder: Path) -> None:
     config = run.config
     sources = run.sources
     assert isinstance(sources, RunSources)
-    read = read_sources(config, sources)
+    read = read_run_data(config, sources)
     model = read.manifest.model
     assert isinstance(model, ImageSpec)
     owned = np.array(read.owned)

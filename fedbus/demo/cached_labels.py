@@ -6,23 +6,31 @@ and after the command.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.labels.sources import image_digest
-from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.cache import answers_by_image
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import StoredImages, load_dataset
-from fedbus.data.wording import number_of
-from fedbus.preparing.checks.run_data import read_sources
-from fedbus.requests.sources import RunSources
+from fedbus.preparing.checks.run_data import ReadSources
 
 _CACHING_PROVIDERS = ("model", "openai")
 _SAMPLE = 20
+
+
+class ReusedLabels(NamedTuple):
+    """How many of the users' photos got their labels from the file ``cache``."""
+
+    photos: int
+    total: int
+    cache: Path
 
 
 class EarlierLabels:
@@ -42,22 +50,23 @@ class EarlierLabels:
         known = sum(image_digest(photo) in self._before for photo in sample)
         return 2 * known > len(sample)
 
-    def in_words(self, photos: Iterable[NDArray[np.uint8]]) -> str:
-        """Return a line on those of the labelled photos that needed no new answer, or "" if all did."""
+    def reused_for(self, data: ReadSources) -> ReusedLabels | None:
+        """Return how many of the users' photos needed no new answer, or None if all did."""
         if not self._before:
-            return ""
+            return None
+        photos = users_photos(data)
+        reused = self.count_reused(photos)
+        return ReusedLabels(reused, len(photos), self._path) if reused else None
+
+    def count_reused(self, photos: Iterable[NDArray[np.uint8]]) -> int:
+        """Return how many of the labelled photos needed no new answer."""
         after = answers_by_image(self._path, self._model)
         # With other classes or another prompt, a known photo gets a further answer.
         reused = {digest for digest, count in self._before.items() if after.get(digest) == count}
-        are_reused = [image_digest(photo) in reused for photo in photos]
-        if not any(are_reused):
-            return ""
-        share = f"{sum(are_reused):,} of the users' {number_of(len(are_reused), 'photos')}"
-        return f"The labeller's answers for {share} came from its cache, {self._path}."
+        return sum(image_digest(photo) in reused for photo in photos)
 
 
-def users_photos(config: RunConfig, sources: RunSources) -> Iterator[NDArray[np.uint8]]:
-    """Yield the photos that belong to a user. Nothing is read before the first is asked for."""
-    data = read_sources(config, sources, verify_model=False)
-    for indices in data.owned:
-        yield from StoredImages(data.users, indices)
+def users_photos(data: ReadSources) -> StoredImages:
+    """Return the photos that belong to a user. Each is read when it is asked for."""
+    # A dataset keeps the examples that it has read, so the copy frees them together with the result.
+    return StoredImages(replace(data.users), [index for indices in data.owned for index in indices])

@@ -18,7 +18,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.agents.core.schemas.corrections import SHORTCUTS
-from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.engines.runtimes import machine_runtime
@@ -33,7 +33,6 @@ from fedbus.artifacts.manifest import (
 from fedbus.data.dataset import load_dataset
 from fedbus.data.true_classes import classes_of_folders
 from fedbus.requests.sources import RunSources
-from fedbus.runs.views.pace import about
 from fedbus.system.client_mix import ClientMix
 
 PRODUCT_SIDE = 512
@@ -99,8 +98,8 @@ class Workload(NamedTuple):
 
 def expected_time(
     config: RunConfig, sources: RunSources, mix: ClientMix, *, labels_held_out: bool, is_one_pass: bool
-) -> str:
-    """Return a sentence about the time of the run and of its steps, or an empty text if it is short or unknown.
+) -> dict[str, float]:
+    """Return the seconds of each step of the run by its name, or nothing if the time is short or unknown.
 
     Args:
         mix: the numbers of browser and native clients that the demo starts on this machine.
@@ -110,10 +109,10 @@ def expected_time(
     manifest = load_manifest(sources.artifacts, verify=False)
     has_no_clients = mix == ClientMix()
     if "prefix" not in manifest.files or has_no_clients:
-        return ""
+        return {}
     if not sources.evaluated_on.exists():
         # The demo goes on to refuse this, with advice.
-        return ""
+        return {}
     held_out = load_dataset(sources.evaluated_on, verify=False).manifest
     with_true_class = classes_of_folders(held_out).labels if labels_held_out else {}
     work = Workload(
@@ -128,9 +127,8 @@ def expected_time(
     has_passes = not is_one_pass or _client_passes(config, work, mix)
     pace = measure_pace(manifest, sources.artifacts) if has_passes else pace_without_passes()
     parts = seconds_of_steps(config, work, mix, pace)
-    if sum(parts.values()) - parts[_START_AND_REPORT] < SHORTEST_S:
-        return ""
-    return _sentence(parts, config, mix)
+    is_short = sum(parts.values()) - parts[_START_AND_REPORT] < SHORTEST_S
+    return {} if is_short else parts
 
 
 def seconds_of_steps(config: RunConfig, work: Workload, mix: ClientMix, pace: Pace) -> dict[str, float]:
@@ -190,19 +188,6 @@ def _kernel_multiplications(manifest: ArtifactManifest) -> int:
     patches = height * width // patch_side**2
     # A ViT multiplies by nearly each of its weights once for each patch.
     return patches * manifest.model.parameters_total
-
-
-def _sentence(parts: dict[str, float], config: RunConfig, mix: ClientMix) -> str:
-    """Describe the total time, and the seconds of each part of the run."""
-    times = ", ".join(f"{name} {about(seconds).removeprefix('about ')}" for name, seconds in parts.items() if seconds)
-    waiting = ", and the time of the API that labels" if config.labelling.provider == "openai" else ""
-    total = f"on this machine, the run takes {about(sum(parts.values()))}{waiting}: {times}"
-    if config.rounds == 1 or config.selected_users < config.users:
-        return total
-    later = "later rounds reuse the results"
-    if mix.browser and mix.native:
-        later = "later rounds may take as long, because browser and native clients share no results"
-    return f"{total}. Round 1 runs the backbone for all {noun_for_examples(config.kind)}; {later}"
 
 
 def pace_without_passes() -> Pace:

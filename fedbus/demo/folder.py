@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 
-import typer
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from fedbus.agents.core.schemas import fields
@@ -27,10 +26,10 @@ from fedbus.bus.process.folder_locks import FolderBusyError, claimed
 from fedbus.bus.process.outputs import Output, OutputTakenError
 from fedbus.bus.process.private import private_folder
 from fedbus.bus.process.receipts import RECEIPT
-from fedbus.cli.shared.console import console, print_notice
 from fedbus.data.dataset import HELD_OUT, JOURNAL_NAME, MANIFEST_NAME, SCHEMA_NAME, USERS, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.demo.outputs import check_demo_outputs
+from fedbus.preparing.listener import PreparationListener
 from fedbus.preparing.models.default import MODEL_FOLDER
 from fedbus.preparing.raw_sources import STAMP
 from fedbus.requests.given_classes import given_classes
@@ -81,32 +80,34 @@ class DemoFolder:
         continues: whether the folder has an interrupted demo with the same options.
     """
 
-    def __init__(self, out: Path, options: dict[str, str], new_run: str) -> None:
+    def __init__(self, out: Path, options: dict[str, str], new_run: str, listener: PreparationListener) -> None:
         self.out = out
-        self._state = out / STATE_FOLDER
+        self.logs = out / LOG_FOLDER
+        self._listener = listener
+        self.state = out / STATE_FOLDER
         self._interrupted = _unfinished_demo(out)
         same = self._interrupted if self._interrupted and self._interrupted.options == options else None
         self.continues = same is not None
         self._record = same or _Demo(run=new_run, options=options)
         self.run = self._record.run
-        self._earlier_data = EarlierData(out / DATA_FOLDER, self._state / _EARLIER_DATA)
+        self._earlier_data = EarlierData(out / DATA_FOLDER, self.state / _EARLIER_DATA)
         self._replaces_run = False
         self._has_started = False
 
     def open(self) -> None:
         """Clear up after a killed demo, and say what this one is going to replace."""
-        private_folder(self._state)
+        private_folder(self.state)
         self._leave_data_to_results()
-        _delete(self._state / _REPLACED)
+        _delete(self.state / _REPLACED)
         self._earlier_data.keep()
         if self._interrupted is None:
             _save(self.out, self._record)
         if self._interrupted and not self.continues:
-            print_notice(
+            self._listener.warn(
                 f"{self.out} has an interrupted run with other options, which this one replaces when it starts."
             )
         elif not self.continues and (self.out / RECORDING).exists():
-            print_notice(
+            self._listener.warn(
                 f"{self.out} has the results of an earlier run, which this one replaces when it ends. "
                 "To keep them, press Ctrl-C, and choose another --out."
             )
@@ -121,9 +122,9 @@ class DemoFolder:
             is_current = not any(true.is_reviewed for true in sources.true_labels)
         goes_on = self.continues and is_current
         if goes_on:
-            console.print(f"{self.run}: continuing this run, which was interrupted", soft_wrap=True)
+            self._listener.note(f"{self.run}: continuing this run, which was interrupted")
         elif self.continues:
-            console.print(f"{self.run}: starting this run again, with the present data and labels", soft_wrap=True)
+            self._listener.note(f"{self.run}: starting this run again, with the present data and labels")
         if self._interrupted and not goes_on:
             self._set_run_aside()
         _save(self.out, self._record.model_copy(update={"inputs": inputs}))
@@ -133,7 +134,7 @@ class DemoFolder:
         """Keep this run from here on, and give up the interrupted one that it replaces."""
         self._has_started = True
         self._replaces_run = False
-        _delete(self._state / _REPLACED)
+        _delete(self.state / _REPLACED)
 
     def note_results(self) -> None:
         """Give up the data of earlier results, because these are about to be replaced."""
@@ -152,9 +153,9 @@ class DemoFolder:
             self._take_run_back()
             self._earlier_data.restore()
         if self._has_started or self.continues:
-            print_notice(
+            self._listener.warn(
                 f"{self.run} keeps its progress. Mend the following, and type the same command to continue. "
-                f"To start anew, delete {self._state}."
+                f"To start anew, delete {self.state}."
             )
         elif self._interrupted is None:
             self.close_finished()
@@ -164,8 +165,8 @@ class DemoFolder:
         self._earlier_data.drop()
         _adopt_logs(self.out)
         # The command goes last, because it shows whose files these are.
-        _delete(*files_of_system(self._state), self._state / _COMMAND)
-        remove_half_written(self._state)
+        _delete(*files_of_system(self.state), self.state / _COMMAND)
+        remove_half_written(self.state)
 
     def _leave_data_to_results(self) -> None:
         """Give earlier results their data back. A demo that continues prepares its own again."""
@@ -176,27 +177,29 @@ class DemoFolder:
 
     def _set_run_aside(self) -> None:
         _adopt_logs(self.out)
-        (self._state / _REPLACED).mkdir()
-        for path in files_of_system(self._state):
-            path.rename(self._state / _REPLACED / path.name)
+        (self.state / _REPLACED).mkdir()
+        for path in files_of_system(self.state):
+            path.rename(self.state / _REPLACED / path.name)
         self._replaces_run = True
 
     def _take_run_back(self) -> None:
         if self._interrupted is None or not self._replaces_run:
             return
-        _delete(*files_of_system(self._state))
+        _delete(*files_of_system(self.state))
         _save(self.out, self._interrupted)
-        for path in files_of_system(self._state / _REPLACED):
-            path.rename(self._state / path.name)
-        _delete(self._state / _REPLACED)
+        for path in files_of_system(self.state / _REPLACED):
+            path.rename(self.state / path.name)
+        _delete(self.state / _REPLACED)
 
 
 @contextlib.contextmanager
-def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
+def demo_folder(
+    out: Path | None, settings: Settings, listener: PreparationListener | None = None
+) -> Iterator[DemoFolder]:
     """Yield the folder of a demo, which no other demo can use meanwhile.
 
-    ``typer.Exit`` and ``KeyboardInterrupt`` from the block count as an interruption. So does OutputTakenError, after
-    which the same command writes the results.
+    ``KeyboardInterrupt`` from the block counts as an interruption. So does OutputTakenError, after which the same
+    command writes the results.
 
     Args:
         out: the folder that the operator has chosen.
@@ -216,11 +219,11 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
         check_demo_outputs(out)
         _check_working_files(out)
         lock.callback(_remove_empty, out / STATE_FOLDER)
-        demo = DemoFolder(out, options, run)
+        demo = DemoFolder(out, options, run, listener or PreparationListener())
         try:
             demo.open()
             yield demo
-        except typer.Exit, KeyboardInterrupt, OutputTakenError:
+        except KeyboardInterrupt, OutputTakenError:
             demo.close_interrupted()
             raise
         except BaseException:

@@ -15,12 +15,11 @@ from fedbus.bus.process.files import link_or_copy
 from fedbus.bus.process.outputs import Output, together
 from fedbus.bus.process.receipts import RECEIPT
 from fedbus.bus.process.systems import create_private_folder
-from fedbus.cli.shared.console import console
-from fedbus.cli.shared.listed_labels import listed_labels
-from fedbus.cli.shared.progress_bar import busy_with
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.wording import size_text
+from fedbus.demo.listener import DemoListener
 from fedbus.demo.storage import store_whole_model
+from fedbus.labels.from_run import list_if_possible
 from fedbus.models.export import check_model_outputs, remove_export, write_model
 from fedbus.models.run_model import ExportFormat, fetched_model
 from fedbus.preparing.models.pretrained import all_pretrained
@@ -53,7 +52,7 @@ def _linked_files(folder: Path) -> list[Path]:
     return [path for path in sorted(folder.glob("*")) if path.is_file() and path.name != RECEIPT]
 
 
-class Results(NamedTuple):
+class Outputs(NamedTuple):
     """What a demo has written: its report, the round of the model in each folder, and lines on its list of labels."""
 
     saved: SavedReport
@@ -61,9 +60,16 @@ class Results(NamedTuple):
     about_labels: list[str]
 
 
-async def write_results(
-    bus: Bus, view: RunView, sources: RunSources, mix: ClientMix, out: Path, *, is_pretrained: bool
-) -> Results:
+async def write_outputs(
+    bus: Bus,
+    view: RunView,
+    sources: RunSources,
+    mix: ClientMix,
+    out: Path,
+    listener: DemoListener,
+    *,
+    is_pretrained: bool,
+) -> Outputs:
     """Write all files of a run that has ended, in place of those of an earlier one."""
     started = view.started
     assert started is not None
@@ -74,12 +80,13 @@ async def write_results(
             await export_round(bus, started, number, out, folder)
 
     async def document() -> tuple[SavedReport, list[str]]:
-        about_labels = await listed_labels(bus, started)
-        await record_demo(bus, view, sources.artifacts, out / RECORDING)
+        labels = await list_if_possible(bus, started, listener.warn)
+        about_labels = [] if labels is None else await asyncio.to_thread(listener.about_labels, labels)
+        await record_demo(bus, view, sources.artifacts, out / RECORDING, listener)
         await asyncio.to_thread(keep_for_export, sources, out / DATA_FOLDER)
         return await save_report(bus, view.run, out, clients=mix, photos=True, recording=out), about_labels
 
-    with busy_with("writing recording, report and model"), together(out):
+    with listener.busy("writing recording, report and model"), together(out):
         # Each takes a core for seconds.
         documented, failure = await asyncio.gather(document(), export(models), return_exceptions=True)
         if isinstance(documented, BaseException):
@@ -97,7 +104,7 @@ async def write_results(
     # Recording and report are kept even if the model cannot be exported.
     if failure is not None:
         raise failure
-    return Results(saved, all_models, about_labels)
+    return Outputs(saved, all_models, about_labels)
 
 
 def written_models(view: RunView, *, with_newest: bool = True) -> dict[Path, int]:
@@ -143,7 +150,7 @@ def keep_for_export(sources: RunSources, data_folder: Path) -> None:
                 target.rmdir()
 
 
-async def record_demo(bus: Bus, view: RunView, artifacts: Path, path: Path) -> None:
+async def record_demo(bus: Bus, view: RunView, artifacts: Path, path: Path, listener: DemoListener) -> None:
     """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
     assert view.started is not None
     parameters = view.started.base_model.size // 4  # A parameter is a float32.
@@ -155,7 +162,4 @@ async def record_demo(bus: Bus, view: RunView, artifacts: Path, path: Path) -> N
         await store_whole_model(bus, artifacts)
     await record_run(bus, view.run, path, include="summary" if is_large else "replay")
     if is_large:
-        console.print(
-            f"{path.name} lacks the updates, which have {size_text(size)} and which only a replay needs",
-            soft_wrap=True,
-        )
+        listener.note(f"{path.name} lacks the updates, which have {size_text(size)} and which only a replay needs")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from fedbus.agents.client.objects import default_cache, object_path
@@ -16,21 +17,26 @@ from fedbus.bus.process.large_files import folder_for_large_files
 from fedbus.bus.process.private import private_folder
 from fedbus.data.dataset import MANIFEST_NAME
 from fedbus.data.size_limits import Need, bytes_below, check_room
+from fedbus.preparing.checks.run_data import ReadSources
 from fedbus.preparing.models.pretrained import all_pretrained
 from fedbus.requests.manifest_cache import manifest_in
 from fedbus.requests.sources import RunSources, StoredSources
-from fedbus.starting.stored_sources import put_artifacts, put_sources, store_sources
+from fedbus.starting.stored_sources import put_artifacts, put_sources
 from fedbus.system.client_mix import ClientMix
 
 _FOR_EXPORTS = ("exact_weights",)
 """This file is two thirds of a pretrained model. Only exports read it, and these find it in the cache of models."""
 
 
-async def store_for_demo(bus: Bus, config: RunConfig, sources: RunSources, mix: ClientMix) -> StoredSources:
-    """Do what ``store_sources`` does."""
+async def store_for_demo(bus: Bus, data: ReadSources, sources: RunSources, mix: ClientMix) -> StoredSources:
+    """Store the data and the model. Raise ArtifactIntegrityError if a file of the model is damaged."""
+    # Hashing the model's large files has waited until now, when the other processes are starting.
+    load_manifest(sources.artifacts, verify=True)
+    # A dataset keeps the examples that it has read. These copies free them after the start.
+    data = replace(data, users=replace(data.users), held_out=replace(data.held_out))
     if sources.artifacts not in all_pretrained():
-        return await store_sources(bus, config, sources)
-    stored = await put_sources(bus, config, sources, without_roles=_FOR_EXPORTS)
+        return await put_sources(bus, data, sources)
+    stored = await put_sources(bus, data, sources, without_roles=_FOR_EXPORTS)
     if mix.native:
         # Without the links, the clients download the files.
         with suppress(OSError, FedbusError):

@@ -76,9 +76,7 @@ def with_teacher_and_student(request: RunRequest) -> RunRequest:
 
 
 def check_own_classes(request: RunRequest) -> None:
-    """Raise FedbusError if a request names classes, but lacks photos, or rules out a pretrained model or a labeller."""
-    if own_classes(request) is None:
-        return
+    """Raise FedbusError if a request with classes lacks photos, or rules out a pretrained model or a labeller."""
     _check_photos(request.source(fields.DATA))
     for field in (fields.ARTIFACTS, fields.CODE):
         if request.source(field):

@@ -19,7 +19,7 @@ from typing import Any
 
 from fedbus.agents.core.schemas import fields
 from fedbus.preparing.listener import PreparationListener
-from fedbus.preparing.raw_sources import is_raw
+from fedbus.preparing.server_request import checked_request
 from fedbus.preparing.server_run import RunOnServer
 from fedbus.preparing.sites.site_run import prepare_fit, prepare_training
 from fedbus.preparing.sites.teacher_run import prepare_with_teacher, wants_teacher
@@ -62,10 +62,7 @@ class RunPreparer:
             RunFileError: a setting is unknown or has an invalid value.
             FedbusError: settings contradict each other, or data, model or labeller cannot be used.
         """
-        check_plan_sources(request)
-        if not wants_teacher(request):
-            request = read_fit(request, self._workspace.note_once)
-        check_visitor_sources(request)
+        request = with_kind(request, self._workspace.note_once)
         if request.knows_sites or request.is_for_visitors:
             # The number of users is already final: one for each site, or one for each place. So a quorum that counts
             # updates can become a fraction now. For data on the server, this has to wait until they are partitioned.
@@ -78,9 +75,7 @@ class RunPreparer:
             run = self._prepare_with_real_users(request)
             before_labels(run)
             return run
-        run = self._on_server.prepare(request)
-        if is_raw(request.source(fields.DATA)) and self._workspace.listener.lists_skipped_files:
-            run = replace(run, sources=replace(run.files, are_skipped_listed=True))
+        run = self._on_server.prepare(checked_request(request))
         before_labels(run)
         self._on_server.label(run)
         return run
@@ -102,3 +97,12 @@ class RunPreparer:
         if request.draft.is_on(fields.FIT):
             return prepare_fit(request, self._workspace)
         return prepare_training(request, self._workspace)
+
+
+def with_kind(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
+    """Return the request with the settings of the fit that it names, if any. Refuse sources of another kind of run."""
+    check_plan_sources(request)
+    if not wants_teacher(request):
+        request = read_fit(request, note)
+    check_visitor_sources(request)
+    return request

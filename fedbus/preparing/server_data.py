@@ -36,8 +36,8 @@ from fedbus.data.wording import number_of
 from fedbus.preparing.checks.unused_examples import unused_in
 from fedbus.preparing.labels.photo_labels import check_labels, label_held_out
 from fedbus.preparing.models.default import ensure_artifacts
-from fedbus.preparing.own_classes import own_classes
 from fedbus.preparing.raw_sources import is_raw, may_have_photos, prepare_raw
+from fedbus.preparing.server_request import CheckedRequest
 from fedbus.preparing.workspace import Workspace
 from fedbus.requests.data_defaults import (
     BY_USER,
@@ -87,14 +87,15 @@ class ServerData:
         self._unlabelled: dict[Path, Mapping[str, str]] = {}
         """The held-out datasets that still need labels, each with the descriptions of its classes."""
 
-    def with_datasets(self, request: RunRequest) -> RunRequest:
+    def with_datasets(self, checked: CheckedRequest) -> RunRequest:
         """Return the request with datasets and artifacts in place of raw data and a pretrained model."""
+        request = checked.request
         data = request.source(fields.DATA)
         if data is None or not is_raw(data):
             return request
         config = _trial_config(request)
         held_out = _raw_held_out(request)
-        converted = self._convert_once(data, held_out, request.pretrained_model, own_classes(request), config)
+        converted = self._convert_once(data, held_out, checked, config)
 
         request = request.without(fields.MODEL).changed(fields.DATA.to(converted.users))
         if held_out:
@@ -126,9 +127,10 @@ class ServerData:
             del self._unlabelled[held_out]
 
     def _convert_once(
-        self, data: Path, held_out: Path | None, model: str | None, classes: DescribedClasses | None, config: RunConfig
+        self, data: Path, held_out: Path | None, checked: CheckedRequest, config: RunConfig
     ) -> _Converted:
         """Convert raw data, or reuse an equal conversion. Record held-out data that ``label_once`` must label."""
+        model, classes = checked.request.pretrained_model, checked.classes
         labelling = config.labelling
         has_labels = labelling.provider == "truth"
         if labelling.provider == OWN_LABELLER and not may_have_photos(data):
@@ -143,7 +145,8 @@ class ServerData:
             labelling=None if has_labels else labelling,
         )
         if conversion not in self._converted:
-            check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
+            if not checked.has_usable_labeller:
+                check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
             preparation = Preparation(data, self._workspace.new_folder(), held_out=held_out, seed=config.seed)
             prepared, artifacts = prepare_raw(
                 preparation, model, self._listener, has_labels=has_labels, classes=classes

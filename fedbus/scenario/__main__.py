@@ -1,4 +1,4 @@
-"""Do ``make scenario``: let ``fedbus demo`` check the variables, get photos, install the rest, and run the demo."""
+"""Do ``make scenario``: check the variables with the demo's first step, get photos, install the rest, run the demo."""
 
 from __future__ import annotations
 
@@ -17,14 +17,15 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.artifacts.model_input import read_model_input
 from fedbus.artifacts.sources.hub import check_exists, fetch_once
 from fedbus.bus.errors import FedbusError
-from fedbus.cli.demo.demo import checked_request
+from fedbus.cli.demo.demo import DemoInTerminal, demo_request
 from fedbus.cli.main import exiting_on_errors
 from fedbus.cli.server.clients_option import given_clients
 from fedbus.cli.shared.console import console, escape_unprintable
 from fedbus.cli.shared.interruption import INTERRUPTED
+from fedbus.demo.job import read_request
+from fedbus.demo.preparation import DemoOptions
 from fedbus.preparing.models.pretrained import DEFAULT_MODEL
 from fedbus.requests.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
-from fedbus.requests.given_classes import given_classes
 from fedbus.scenario.needs import Needs
 from fedbus.scenario.own_photos import JobSize, own_photos
 from fedbus.scenario.photos import TEACHER, example_photos
@@ -42,18 +43,17 @@ def prepared_command() -> list[str]:
     folder = _own_folder(options)
     defaults = _defaults(options)
     # The example photos are made after the checks.
-    request, labelling = checked_request(options | defaults | {"data": folder or _existing_example_folder()})
-    if options["clients"]:
-        given_clients(options["clients"])
-    model = request.pretrained_model
+    request = demo_request(options | defaults | {"data": folder or _existing_example_folder()})
+    clients = given_clients(options["clients"]) if options["clients"] else None
+    job = read_request(request, DemoOptions(clients), DemoInTerminal())
+    model, labelling, own_classes = job.model, job.labelling, job.checked.classes
     assert model is not None
     _check_models(model, labelling)
 
     count = size.trained + size.held_out
     if folder:
-        entries = options["classes"]
-        classes = given_classes(entries, Path()).names if entries else _classes_of(model)
-        folder, size = own_photos(folder, size, classes, are_own_classes=bool(entries))
+        classes = own_classes.names if own_classes else _classes_of(model)
+        folder, size = own_photos(folder, size, classes, are_own_classes=own_classes is not None)
         count = sum(path.is_symlink() for path in folder.rglob("*"))
     needs = Needs(model, labelling, count, is_example=not folder)
     for line in needs.in_words():

@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.interface import EventBus
 from fedbus.bus.recording.documents import read_document
-from fedbus.preparing.checks.run_data import read_sources
+from fedbus.preparing.checks.run_data import read_run_data
 from fedbus.requests.resolving import PreparedRun
 from fedbus.requests.sources import RunObjects, RunSources
 from fedbus.starting.attack_start import check_attack
@@ -31,7 +31,7 @@ async def check_start(bus: EventBus, run: PreparedRun) -> None:
 
 
 def _check_files(config: RunConfig, sources: RunSources) -> None:
-    read = read_sources(config, sources, verify_model=False, verify_data=False)
+    read = read_run_data(config, sources, verify_model=False, verify_data=False)
     if needs_measuring(config):
         check_criterion(config, read.users.classes, read.held_out.labels)
     check_attack(config, len(read.users.classes))

@@ -40,7 +40,7 @@ from fedbus.data.image_format import Resizing
 from fedbus.data.user_dataset import HEADER_BYTES, MEDIA_TYPE, encode_examples
 from fedbus.own_code.simulated import OwnCode
 from fedbus.preparing.checks.data_checks import DataMismatchError, check_schema
-from fedbus.preparing.checks.run_data import ReadData, ReadSources, read_data, read_sources, user_name
+from fedbus.preparing.checks.run_data import ReadData, ReadSources, read_data, read_run_data, user_name
 from fedbus.preparing.statistics.fit_start import write_fit
 from fedbus.requests.sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources, StoredSources
 from fedbus.starting.attack_start import without_backdoor
@@ -73,7 +73,7 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
         return await _put_for_fit(bus, config, sources, config.table_fit)
     if sources.code and config.kind == OWN_CODE:
         return await _put_for_code(bus, config, sources, sources.code)
-    return await put_sources(bus, config, sources)
+    return await put_sources(bus, read_run_data(config, sources), sources)
 
 
 def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
@@ -190,10 +190,10 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
         raise DataMismatchError(
             f"the model's artifacts or dataset have an unsupported format: {describe_error(error)}"
         ) from None
-    # The schema is checked first. ``read_sources`` would report other columns only as a wrong number of values.
+    # The schema is checked first. ``read_run_data`` would report other columns only as a wrong number of values.
     table = load_dataset(sources.data.users, verify=False).manifest.table
     check_schema(sources.data.users, table, "the model's training data", earlier_dataset.table)
-    read = read_sources(config, sources.data, manifest)
+    read = read_run_data(config, sources.data, manifest)
     if read.users.manifest.scaling != earlier_dataset.scaling:
         raise DataMismatchError(
             f"{sources.data.users} was standardised differently than the model's training data",
@@ -203,10 +203,9 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
 
 
 async def put_sources(
-    bus: EventBus, config: RunConfig, sources: RunSources, *, without_roles: Collection[str] = ()
+    bus: EventBus, read: ReadSources, sources: RunSources, *, without_roles: Collection[str] = ()
 ) -> StoredSources:
-    """Store artifacts and data from local files. ``store_sources`` lists the errors."""
-    read = read_sources(config, sources)
+    """Store the local artifacts and data that have been read from ``sources``."""
     manifest = read.manifest
     artifacts = await put_artifacts(bus, manifest, sources.artifacts, without_roles=without_roles)
     return await _with_data(bus, read, sources.partition, artifacts, manifest.files[TRAINABLE].ref)

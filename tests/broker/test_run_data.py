@@ -22,9 +22,9 @@ from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import BYTES
 from fedbus.data.user_dataset import decode_examples
 from fedbus.preparing.checks.data_checks import DataMismatchError
-from fedbus.preparing.checks.run_data import read_sources
+from fedbus.preparing.checks.run_data import read_run_data
 from fedbus.requests.sources import RunSources
-from fedbus.starting.stored_sources import put_sources
+from fedbus.starting.stored_sources import store_sources
 from tests.support.builders import config
 
 VECTORS = {"values": 2, "classes": ["no", "yes"]}
@@ -60,7 +60,7 @@ async def test_users_of_unequal_numbers_of_vectors_find_theirs_on_the_bus(bus: B
     artifacts, out = model_of("vectors", VECTORS, people.parent / "model"), people.parent / "out"
     assert not prepare(people, "-o", out, "--held-out", 0.2, "--artifacts", artifacts)
     sources = RunSources(artifacts, out / "users", out / "held_out", "iid+linear")
-    stored = await put_sources(bus, settings("vectors", 4, 10), sources)
+    stored = await store_sources(bus, settings("vectors", 4, 10), sources)
     dataset = RunDataset.model_validate_json(await bus.objects.get(stored.dataset))
     assert dataset.truth is not None
     truth = json.loads(await bus.objects.get(dataset.truth))
@@ -83,7 +83,7 @@ async def test_text_lies_on_the_bus_as_windows_of_tokens(bus: Bus, tmp_path: Pat
     speakers = ("--user-pattern", "[A-Z]+", "--held-out", 0.2, "--artifacts", artifacts)
     assert not prepare(tmp_path / "play.txt", "-o", out, *speakers)
     sources = RunSources(artifacts, out / "users", out / "held_out", "by-user")
-    stored = await put_sources(bus, settings("text", 2, 1_000), sources)
+    stored = await store_sources(bus, settings("text", 2, 1_000), sources)
     dataset = RunDataset.model_validate_json(await bus.objects.get(stored.dataset))
     windows, _ = decode_examples(await bus.objects.get(dataset.users[1].shard), "tokens")
     assert bytes(windows[0].astype(np.uint8)) == b"Ay me!\nA"
@@ -99,34 +99,34 @@ def test_data_that_the_model_does_not_take_is_refused(people: Path, tmp_path: Pa
     assert not prepare(people, "-o", tmp_path / "out", "--held-out", 0.2)
     sources = RunSources(text, tmp_path / "out" / "users", tmp_path / "out" / "held_out")
     with pytest.raises(DataMismatchError, match="vectors of 2 values, but the model takes windows of 8 tokens"):
-        read_sources(settings("text", 2, 2), sources)
+        read_run_data(settings("text", 2, 2), sources)
     with pytest.raises(DataMismatchError, match="images of 28x28x1, but the model takes vectors of 2 values"):
-        read_sources(settings("vectors", 2, 2), RunSources(vectors))
+        read_run_data(settings("vectors", 2, 2), RunSources(vectors))
     people.write_text(people.read_text().replace("yes", "maybe"))
     assert not prepare(people, "-o", tmp_path / "other", "--held-out", 0.2)
     sources = RunSources(vectors, tmp_path / "other" / "users", tmp_path / "other" / "held_out")
     with pytest.raises(DataMismatchError, match="only the data has maybe; only the model has yes"):
-        read_sources(settings("vectors", 2, 2), sources)
+        read_run_data(settings("vectors", 2, 2), sources)
 
 
 def test_what_to_evaluate_on_is_found_beside_the_users_data(people: Path, tmp_path: Path) -> None:
     artifacts = model_of("vectors", VECTORS, tmp_path / "model")
     assert not prepare(people, "-o", tmp_path / "both", "--held-out", 0.2)
-    read = read_sources(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both" / "users"))
+    read = read_run_data(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both" / "users"))
     assert len(read.held_out) == 10
     with pytest.raises(DatasetError) as refused:
-        read_sources(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both"))
+        read_run_data(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both"))
     assert str(tmp_path / "both" / "users") in refused.value.hint
     # Suggested models are stored beside the data, and also have a manifest.
     shutil.copytree(artifacts, tmp_path / "both" / "model")
     with pytest.raises(DatasetError) as refused:
-        read_sources(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both"))
+        read_run_data(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both"))
     assert refused.value.hint.endswith(str(tmp_path / "both" / "users"))
     with pytest.raises(DataMismatchError, match="evaluated on what it is trained on"):
-        read_sources(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both" / "held_out"))
+        read_run_data(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "both" / "held_out"))
     assert not prepare(people, "-o", tmp_path / "alone")
     with pytest.raises(DataMismatchError, match="no test set found next to"):
-        read_sources(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "alone"))
+        read_run_data(settings("vectors", 2, 2), RunSources(artifacts, tmp_path / "alone"))
 
 
 def test_held_out_rows_that_were_standardised_by_themselves_are_refused(people: Path, tmp_path: Path) -> None:
@@ -134,9 +134,9 @@ def test_held_out_rows_that_were_standardised_by_themselves_are_refused(people: 
     assert not prepare(people, "-o", tmp_path / "both", "--held-out", 0.2, "--standardise")
     assert not prepare(people, "-o", tmp_path / "plain")
     users, held_out = tmp_path / "both" / "users", tmp_path / "both" / "held_out"
-    assert read_sources(settings("vectors", 2, 2), RunSources(artifacts, users, held_out)).held_out
+    assert read_run_data(settings("vectors", 2, 2), RunSources(artifacts, users, held_out)).held_out
     with pytest.raises(DataMismatchError, match="plain was standardised differently"):
-        read_sources(settings("vectors", 2, 2), RunSources(artifacts, users, tmp_path / "plain"))
+        read_run_data(settings("vectors", 2, 2), RunSources(artifacts, users, tmp_path / "plain"))
 
 
 def test_a_run_takes_as_many_classes_as_data_may_have() -> None:

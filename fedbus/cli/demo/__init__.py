@@ -1,4 +1,4 @@
 """The commands that start everything on one machine: ``demo`` and ``lesson``.
 
-Open ``demo.py`` first. All other modules except ``lesson.py`` are its parts.
+Open ``demo.py`` first. Both only parse and print, and leave the work to ``fedbus.demo`` and ``fedbus.lesson``.
 """

@@ -1,10 +1,11 @@
-"""Word the last lines of ``fedbus demo``: what the model has learned, and what to open next."""
+"""Word the longer texts of ``fedbus demo``: the expected time, what the model has learned, and what to open next."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
 
+from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.views.metric import further_criterion
 from fedbus.artifacts.exported.pretrained import CARD
 from fedbus.bus.process.systems import shell_line
@@ -20,6 +21,21 @@ from fedbus.reports.text.rounds import duration
 from fedbus.runs.lookup import RECORDING
 from fedbus.runs.views.comparison import shortfall_of
 from fedbus.runs.views.doubts import advice_on_rounds
+from fedbus.runs.views.pace import about
+from fedbus.system.client_mix import ClientMix
+
+
+def time_in_words(parts: dict[str, float], config: RunConfig, mix: ClientMix) -> str:
+    """Describe the total time, and the seconds of each part of the run."""
+    times = ", ".join(f"{name} {about(seconds).removeprefix('about ')}" for name, seconds in parts.items() if seconds)
+    waiting = ", and the time of the API that labels" if config.labelling.provider == "openai" else ""
+    total = f"on this machine, the run takes {about(sum(parts.values()))}{waiting}: {times}"
+    if config.rounds == 1 or config.selected_users < config.users:
+        return total
+    later = "later rounds reuse the results"
+    if mix.browser and mix.native:
+        later = "later rounds may take as long, because browser and native clients share no results"
+    return f"{total}. Round 1 runs the backbone for all {noun_for_examples(config.kind)}; {later}"
 
 
 def closing_lines(saved: SavedReport, out: Path, models: Mapping[Path, int]) -> list[str]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.artifacts.class_texts import class_descriptions
 from fedbus.artifacts.manifest import load_manifest
@@ -34,6 +35,8 @@ def label(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         if spec.provider == "openai":
             # This only raises an error if the key is missing, with a hint that suits the dashboard.
             LabellerSettings().api_key(other_labeller=_KEY_BELONGS)
+        elif spec.provider == "model":
+            check_provider(spec.provider, LabellerSettings(), model=spec.model)
         descriptions = {}
         if photos.has_own_classes:
             descriptions = class_descriptions(load_manifest(request.folder / MODEL, verify=False))

@@ -68,7 +68,7 @@ class ReadSources(ReadData):
     manifest: ArtifactManifest
 
 
-def read_sources(
+def read_run_data(
     config: RunConfig,
     sources: RunSources,
     manifest: ArtifactManifest | None = None,

@@ -12,7 +12,6 @@ from pathlib import Path
 from fedbus.agents.core.labels.image_size import small_images_warning
 from fedbus.agents.core.schemas.run_config import CONVNEXT, OWN_LABELLER, LabellingSpec
 from fedbus.agents.labeller.label_images import label_dataset, measure_labeller, why_unlabelled
-from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import DatasetManifest, load_dataset, write_labels
@@ -60,7 +59,6 @@ def download_labeller(labelling: LabellingSpec, listener: PreparationListener) -
     """Download the model of a local labeller with its progress. The labeller itself would do that in silence."""
     if labelling.provider != "model":
         return
-    check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
     # Imported here, because the client of the hub loads slowly.
     from fedbus.artifacts.sources.hub import download_weights
 
@@ -77,7 +75,8 @@ def label_held_out(
 ) -> None:
     """Label a held-out dataset, and remove the examples without a label. Raise as ``label_dataset``.
 
-    If its folders name classes, these are the labels, and the run's labeller is only measured against them.
+    If its folders name classes, these are the labels, and the run's labeller is only measured against them. The
+    caller has checked the labeller with ``check_provider``.
     """
     if labelling.provider == OWN_LABELLER:
         _label_by_folders(folder, listener)

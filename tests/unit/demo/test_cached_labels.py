@@ -22,17 +22,16 @@ def test_only_answers_of_earlier_commands_count(tmp_path: Path, monkeypatch: pyt
     path = tmp_path / "labels.sqlite"
     monkeypatch.setenv("FEDBUS_LABELLER_CACHE", str(path))
 
-    def said_after_labelling(count: int, model: str = "teacher", classes: str = "fruit") -> str:
+    def reused_after_labelling(count: int, model: str = "teacher", classes: str = "fruit") -> int:
         earlier = EarlierLabels(LabellingSpec(provider="model", model=model))
         with open_cache(path, model=model, prompt=classes) as cache:
             cache.keep({image_digest(photo): RawLabel("pear") for photo in PHOTOS[:count]})
-        return earlier.in_words(PHOTOS[:count])
+        return earlier.count_reused(PHOTOS[:count])
 
-    assert said_after_labelling(3) == ""
-    line = said_after_labelling(5)
-    assert line == f"The labeller's answers for 3 of the users' 5 photos came from its cache, {path}."
-    assert said_after_labelling(5, classes="trees") == ""
-    assert said_after_labelling(5, model="another") == ""
+    assert reused_after_labelling(3) == 0
+    assert reused_after_labelling(5) == 3
+    assert reused_after_labelling(5, classes="trees") == 0
+    assert reused_after_labelling(5, model="another") == 0
 
 
 @pytest.mark.parametrize(("share", "expected"), [(0, False), (0.2, False), (0.8, True)])

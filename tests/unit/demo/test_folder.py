@@ -18,15 +18,17 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import Preparation
 from fedbus.demo.folder import LOG_FOLDER, STATE_FOLDER, EarlierData, demo_folder, remove_earlier_logs
 from fedbus.preparing.datasets.from_files import prepare_data
+from fedbus.preparing.listener import PreparationListener
 from fedbus.requests.sources import RunSources, TrueLabel
 from fedbus.runs.lookup import RECORDING
 from tests.support.folders import content_of, names_in
 
 
-def test_only_the_second_demo_in_a_folder_warns(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_only_the_second_demo_in_a_folder_warns(tmp_path: Path) -> None:
+    said: list[str] = []
     for warns in (False, True):
-        with demo_folder(tmp_path, {}):
-            assert ("results of an earlier run" in "".join(capsys.readouterr())) == warns
+        with demo_folder(tmp_path, {}, PreparationListener(said.append)):
+            assert ("results of an earlier run" in "".join(said)) == warns
             (tmp_path / RECORDING).touch()
 
 

@@ -11,7 +11,6 @@ from typing import Any
 from zipfile import ZipFile
 
 import pytest
-import typer
 from PIL import Image
 
 import fedbus
@@ -342,9 +341,9 @@ def test_a_demo_does_not_continue_after_its_classes_were_edited(tmp_path: Path) 
     continued = []
     for rows in ("a,x\nb,y", "a,x\n\nb,y\n", "a,x\nb,z", "b,z\na,x"):
         classes.write_text(f"name,description\n{rows}")
-        with suppress(typer.Exit), demo_folder(tmp_path, {"sources": {"classes": [str(classes)]}}) as demo:
+        with suppress(KeyboardInterrupt), demo_folder(tmp_path, {"sources": {"classes": [str(classes)]}}) as demo:
             continued.append(demo.continues)
-            raise typer.Exit
+            raise KeyboardInterrupt
     assert continued == [False, True, False, False]
 
 

@@ -22,7 +22,7 @@ from fedbus.cli.main import app
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.errors import ClassNamesError
 from fedbus.preparing.checks.data_checks import check_fit
-from fedbus.preparing.checks.run_data import read_sources
+from fedbus.preparing.checks.run_data import read_run_data
 from fedbus.requests.sources import RunSources
 from tests.support.builders import config
 from tests.support.imagenet_names import CRANES, imagenet_like_names
@@ -157,7 +157,7 @@ def test_a_class_whose_name_no_client_takes_is_refused_wherever_it_comes_in(tmp_
     manifest["model"]["classes"][0] = names[0]
     (tmp_path / "b" / "manifest.json").write_text(json.dumps(manifest))
     with pytest.raises(ManifestError, match="at most 200 characters"):
-        read_sources(config(), RunSources(tmp_path / "b"))
+        read_run_data(config(), RunSources(tmp_path / "b"))
 
 
 def test_a_model_of_another_kind_is_refused(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
 )
 from fedbus.preparing.checks.data_checks import DataMismatchError, check_schema
-from fedbus.preparing.checks.run_data import read_sources
+from fedbus.preparing.checks.run_data import read_run_data
 from fedbus.requests.sources import RunSources
 from tests.broker.test_run_data import model_of, settings
 
@@ -90,11 +90,11 @@ def artifacts(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_held_out_classes_that_no_user_has_are_refused_with_both_lists(artifacts: Path, tmp_path: Path) -> None:
     users, held_out = write(tmp_path / "users", "ab" * 4), write(tmp_path / "held_out", "Ab" * 3)
     with pytest.raises(DataMismatchError) as refused:
-        read_sources(settings("vectors", 2, 2), RunSources(artifacts, users))
+        read_run_data(settings("vectors", 2, 2), RunSources(artifacts, users))
     assert refused.value.message == f"{held_out} has the classes A, which no user has; {users} has a, b"
     write(tmp_path / "held_out", "A")
     with pytest.raises(DataMismatchError, match="which no user has"):
-        read_sources(settings("vectors", 2, 2), RunSources(artifacts, users))
+        read_run_data(settings("vectors", 2, 2), RunSources(artifacts, users))
 
 
 def test_runs_in_which_users_may_have_every_held_out_class_are_accepted(artifacts: Path, tmp_path: Path) -> None:
@@ -102,15 +102,15 @@ def test_runs_in_which_users_may_have_every_held_out_class_are_accepted(artifact
     held_out = write(tmp_path / "held_out", "abc" * 3)
 
     # The partition gives away only the first examples. The dataset has all classes.
-    assert read_sources(config, RunSources(artifacts, write(tmp_path / "some", "aabbc"), held_out))
+    assert read_run_data(config, RunSources(artifacts, write(tmp_path / "some", "aabbc"), held_out))
     # A random split held out the only example of a class.
     rare = write(tmp_path / "rare", "abababc")
     two_classes = write(tmp_path / "two", "ab" * 4)
-    assert read_sources(config, RunSources(artifacts, two_classes, rare))
+    assert read_run_data(config, RunSources(artifacts, two_classes, rare))
     # A labeller finds the classes.
     with_labeller = config.model_copy(update={"labelling": LabellingSpec(provider="recorded")})
     unlabelled = write(tmp_path / "new", ["a", None, None, None])
-    assert read_sources(with_labeller, RunSources(artifacts, unlabelled, held_out))
+    assert read_run_data(with_labeller, RunSources(artifacts, unlabelled, held_out))
     # The model of another run, or a pretrained one, knows the class already.
-    manifest = read_sources(config, RunSources(artifacts, held_out, held_out)).manifest
-    assert read_sources(config, RunSources(artifacts, two_classes, held_out), manifest)
+    manifest = read_run_data(config, RunSources(artifacts, held_out, held_out)).manifest
+    assert read_run_data(config, RunSources(artifacts, two_classes, held_out), manifest)
