@@ -35,8 +35,7 @@ from fedbus.preparing.datasets.folder import PreparedData, dataset_folders, data
 from fedbus.preparing.datasets.from_files import prepare_data
 from fedbus.preparing.labels.photo_sides import Division, Photos
 from fedbus.preparing.listener import PreparationListener
-from fedbus.preparing.models.pretrained import build_pretrained
-from fedbus.preparing.models.pretrained_input import check_input
+from fedbus.preparing.models.pretrained import build_pretrained, check_input
 
 STAMP = ".fedbus-photos"
 """File beside the datasets, with a digest of the paths, sizes and times of the files that they were made from."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import AnyField, Draft, SettingField
@@ -12,8 +13,8 @@ from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 from fedbus.coordinator.site_lookup import SiteDirectory, summaries_for_plan, with_invited
-from fedbus.requests.parsing import parse_draft
-from fedbus.requests.run_file import read_toml
+from fedbus.data.toml_text import decode_toml, parse_toml
+from fedbus.requests.parsing import RunFileError, parse_draft
 
 
 @dataclass(frozen=True)
@@ -94,3 +95,17 @@ class RunRequest:
             return request
         sites = draft.get(fields.SITES)
         return replace(request, summaries=await summaries_for_plan(bus, sites or ()))
+
+
+def read_toml(path: Path) -> dict[str, Any]:
+    """Return the content of a TOML file.
+
+    Raises:
+        RunFileError: the file cannot be read, or is not valid.
+    """
+    try:
+        return parse_toml(decode_toml(path.read_bytes()))
+    except OSError as error:
+        raise RunFileError(f"{path} cannot be read: {error.strerror or error}") from None
+    except ValueError as error:
+        raise RunFileError(f"{path} is not a valid TOML file: {error}") from None

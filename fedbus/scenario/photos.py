@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
+from PIL import Image
 
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.runtime.cache_checks import written_once
@@ -23,7 +24,6 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.cli.shared.console import print_progress
 from fedbus.cli.shared.progress_bar import progress_bar
 from fedbus.data.formats.part_names import TEST, TRAIN
-from fedbus.scenario.camera import photo
 from fedbus.scenario.pictures import CLASSES, EMOJIONE, NOTO, SYMBOLA, EmojiSet, example_folder, read_drawing
 
 TEACHER = SIGLIP
@@ -38,6 +38,12 @@ PHOTOS_OF_A_CLASS = 9
 """Least mean number of photos of a class. A small job shows fewer classes, so that its users can still teach some."""
 EDITION = 2
 """Part of the name of cached photos. Increase it when the photos change."""
+SIDE = 256
+"""Height and width of the photos, in pixels. Models for 224 pixels scale them down."""
+TILT = 10
+"""The most degrees by which a drawing is turned."""
+SPAN = (0.7, 1.0)
+"""The least and the most of a photo's side that its drawing spans."""
 
 
 class Shot(NamedTuple):
@@ -98,6 +104,26 @@ def write_photos(folder: Path, split: PhotoSplit) -> None:
         for done, _ in enumerate(pool.map(write, shots), 1):
             progress(done)
     print_progress(f"made {len(shots)} photos of {len(drawings)} drawings; no user gets a drawing of the test set")
+
+
+def photo(drawing: Image.Image, random: np.random.Generator) -> Image.Image:
+    """Return a photo of a drawing that has a transparent background."""
+    # Turning would blur a small drawing, so it is enlarged first.
+    shown = _spanning(drawing, SIDE)
+    shown = shown.rotate(random.uniform(-TILT, TILT), Image.Resampling.BICUBIC, expand=True)
+    shown = _spanning(shown, SIDE * random.uniform(*SPAN))
+    left, top = (int(random.integers(SIDE - extent + 1)) for extent in shown.size)
+    page = Image.new("RGB", (SIDE, SIDE), "white")
+    page.paste(shown, (left, top), shown)
+    return page
+
+
+def _spanning(drawing: Image.Image, pixels: float) -> Image.Image:
+    """Return a drawing without its transparent margin, and with a longer side of this many pixels."""
+    cropped = drawing.crop(drawing.getbbox())
+    factor = pixels / max(cropped.size)
+    width, height = (max(1, round(extent * factor)) for extent in cropped.size)
+    return cropped.resize((width, height))
 
 
 def example_photos(count: int = FULL_SIZE) -> Path:

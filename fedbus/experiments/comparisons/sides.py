@@ -29,7 +29,7 @@ from fedbus.experiments.sweeps.state_file import read_state
 from fedbus.experiments.sweeps.sweep_file import merged, resolve_runs, settings_in
 from fedbus.preparing.preparer import RunPreparer
 from fedbus.requests.parsing import RunFileError, config_names
-from fedbus.requests.run_file import read_toml
+from fedbus.requests.request import read_toml
 
 FORMS = (
     'name a strategy (fedavgm), central, linear, additive, changes ("proximal=0.1 epochs=2"), a run file, an entry '

@@ -23,7 +23,7 @@ from fedbus.experiments.sweeps.dimensions import Dimension, combinations, dimens
 from fedbus.experiments.sweeps.grid import SweepEntry, SweepGrid, with_central
 from fedbus.preparing.preparer import RunPreparer
 from fedbus.requests.parsing import RunFileError, config_names
-from fedbus.requests.run_file import read_toml
+from fedbus.requests.request import read_toml
 
 MAX_RUNS = 10_000
 """Runs of a sweep. More are usually a mistake in the grid, and would take days."""

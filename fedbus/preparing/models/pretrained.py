@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.model_cache import (
     FROZEN_DTYPE,
@@ -27,8 +28,8 @@ from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY
 from fedbus.artifacts.manifest import MANIFEST_NAME, STEP, STEP_HALF, load_manifest
 from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.model_input import RESIZING_KEY, classes_in, describe_resizing, input_of, pixels_warning
-from fedbus.artifacts.model_specs import ImageSpec
-from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
+from fedbus.artifacts.model_specs import ImageSpec, TextClassifierSpec
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL, BuildOptions
 from fedbus.artifacts.progress import Stage
 from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import ClassNamesError, PreparationError
@@ -161,3 +162,14 @@ def _record_descriptions(folder: Path, descriptions: Mapping[str, str]) -> None:
     if descriptions and DESCRIPTIONS_KEY not in manifest.base:
         described = with_facts(manifest, {DESCRIPTIONS_KEY: dict(descriptions)})
         ARTIFACTS.write(folder / MANIFEST_NAME, described.model_dump_json(indent=1).encode())
+
+
+def check_input(model: str, folder: Path, *, has_texts: bool) -> None:
+    """Raise WrongUsageError if the artifacts of a model are for photos and the data are texts, or the reverse."""
+    takes_texts = isinstance(load_manifest(folder, verify=False).model, TextClassifierSpec)
+    if has_texts and not takes_texts:
+        hint = f"name a text encoder, such as `sources.model={TEXT_MODEL}`"
+        raise WrongUsageError(f"{model} takes photos, and the data are texts", hint=hint)
+    if takes_texts and not has_texts:
+        hint = f"name a model for photos, such as `sources.model={FEW_PHOTOS_MODEL}`"
+        raise WrongUsageError(f"{model} takes texts, and the data are not texts with labels", hint=hint)

@@ -18,8 +18,7 @@ from fedbus.data.dataset import SCHEMA_NAME, DatasetManifest
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.preparing.checks.data_checks import DataMismatchError, check_form
 from fedbus.preparing.listener import PreparationListener
-from fedbus.preparing.models.pretrained import build_pretrained
-from fedbus.preparing.models.pretrained_input import check_input
+from fedbus.preparing.models.pretrained import build_pretrained, check_input
 
 
 def dataset_fields(like: Path) -> dict[str, Any]:

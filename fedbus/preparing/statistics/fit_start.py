@@ -7,25 +7,33 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
+from itertools import chain
 from pathlib import Path
 
+import numpy as np
+
 from fedbus.agents.core.schemas.fits import FitName
-from fedbus.artifacts.fit_manifest import GROUPS, FitManifest
+from fedbus.artifacts.fit_manifest import GROUPS, FitManifest, RowGroups
 from fedbus.artifacts.label_scale import target_scale_of
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.dataset import DatasetManifest
+from fedbus.data.example_groups import Groups, groups_of
+from fedbus.data.person_counts import has_many_repeats
+from fedbus.data.sites.persons import find_persons, table_of_users
 from fedbus.data.wording import listed
 from fedbus.preparing.checks.data_checks import DataMismatchError
-from fedbus.preparing.statistics.fit_groups import groups_in
+from fedbus.statistics.fits.clusters import FEWEST_CLUSTERS
 from fedbus.statistics.fits.families import family_of
 from fedbus.statistics.fits.formula import Formula, formula_of
 from fedbus.statistics.fits.interface import Solved
-from fedbus.statistics.fits.model import read_model
+from fedbus.statistics.fits.model import Grouping, read_model
 from fedbus.statistics.fits.registry import fit_named
 
+_ROWS_OF_A_SITE = 20
+"""Fewest rows of the average site. An intercept for every n rows inflates logistic slopes by about 1 / n."""
 _PATHS = {TRAINABLE: "model.json", GROUPS: "groups.json"}
 
 
@@ -89,3 +97,44 @@ def write_fit(
         trainable_count=coefficients,
         files=files,
     )
+
+
+def groups_in(dataset: DatasetManifest, owned: Sequence[Sequence[int]]) -> tuple[Grouping, RowGroups] | None:
+    """Return how a linear model allows for the dependent ones among the ``owned`` rows, or None if none are.
+
+    The rows of one person depend on each other, and so do those of one site. The table's users are its sites, unless
+    they are persons or nearly as small. The simulated users play no part, so every partition gives the same model.
+    """
+    assert dataset.table is not None
+    entries = [dataset.entries[index] for index in chain.from_iterable(owned)]
+    names = [entry.user for entry in entries]
+    # The rows without a user are one more.
+    users = groups_of(name or "" for name in names)
+    persons = groups_of(entry.person for entry in entries)
+    has_users = len({*names}) > 1 and _recur(users)
+    if not (has_users or _recur(persons)):
+        return None
+
+    column = (dataset.table.user or "user") if has_users else ""
+    # A person at several users cannot be a cluster within one of them.
+    pairs = groups_of(zip(users.tolist(), persons.tolist(), strict=True))
+    are_within_users = not has_many_repeats(_count(pairs), _count(persons))
+    sites: list[int] = []
+    if has_users and are_within_users:
+        are_persons = _count(pairs) == _count(users) or find_persons([table_of_users(names, column)]).recur
+        can_be_clusters = _count(users) >= FEWEST_CLUSTERS
+        are_small = len(entries) < _ROWS_OF_A_SITE * _count(users)
+        if are_persons or (are_small and can_be_clusters):
+            persons = groups_of(names)
+        else:
+            sites = users.tolist()
+    grouping = Grouping(users=column, has_intercepts=bool(sites), is_clustered=_recur(persons))
+    return grouping, RowGroups(sites=sites, persons=persons.tolist())
+
+
+def _count(groups: Groups) -> int:
+    return len(np.unique(groups))
+
+
+def _recur(groups: Groups) -> bool:
+    return has_many_repeats(len(groups), _count(groups))

@@ -9,7 +9,7 @@ import pytest
 from fedbus.agents.labeller.label_file import read_raw_labels
 from fedbus.bus.errors import FedbusError
 from fedbus.data.class_name_files import read_class_names
-from fedbus.requests.run_file import read_toml
+from fedbus.requests.request import read_toml
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "cp1252"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedbus.preparing.notices.storage_notices import stored_bytes
+from fedbus.preparing.notices.start_notices import stored_bytes
 from tests.support.builders import config
 
 GIB = 1 << 30

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from fedbus.preparing.statistics.fit_groups import groups_in
+from fedbus.preparing.statistics.fit_start import groups_in
 
 
 @pytest.mark.parametrize(
