@@ -4,7 +4,7 @@ The settings move in one direction:
 
 1. ``RunRequest`` has parsed them into a ``Draft``, which holds only what the requester has chosen.
 2. ``RunPreparer.prepare`` takes the steps that several kinds of runs share, and selects the kind.
-3. The kind adds its defaults, and provides the model and the data. Each of its steps returns a new request.
+3. The kind checks the request, adds its defaults, and provides the model and the data.
 4. ``resolving.py`` turns the last draft into the ``RunConfig``.
 
 Before slow work, a kind also resolves its draft on trial, so that a typing error costs no minutes.

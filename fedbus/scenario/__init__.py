@@ -1,6 +1,7 @@
 """Get photos for distillation, and run ``fedbus demo`` on them. ``make scenario`` starts this package.
 
-Open ``__main__.py`` first. ``variables`` turns those of make into options, and ``needs`` installs what the job needs.
-``own_photos`` chooses among a user's photos. Without any, ``photos`` makes examples: ``camera`` puts the emoji of
-``pictures`` on a white page.
+It takes a sample of the user's *own* photos. Without any, it makes *example* photos, of emoji on a white page. The
+demo's parser and its first step check make's variables before anything large is installed.
+
+Open ``__main__.py`` first.
 """

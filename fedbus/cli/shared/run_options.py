@@ -56,10 +56,10 @@ def prepare_in_terminal(request: RunRequest) -> PreparedRun:
     return RunPreparer(TerminalListener()).prepare(request, print_defaults)
 
 
-def check_labeller(draft: Draft) -> LabellingSpec:
-    """Return the labelling of a new run. Raise ``typer.BadParameter`` if the labeller lacks its model."""
+def check_labeller(draft: Draft) -> None:
+    """Raise ``typer.BadParameter`` if the labeller of a new run lacks its model."""
     try:
-        return LabellingSpec.model_validate(draft.table(fields.LABELLING))
+        LabellingSpec.model_validate(draft.table(fields.LABELLING))
     except ValidationError as error:
         raise typer.BadParameter(describe_error(error), param_hint="'--labeller'") from None
 

@@ -1,1 +1,1 @@
-"""Prepare datasets from files as people have them."""
+"""Prepare datasets from files as people have them. Open ``from_files.py`` first."""

@@ -2,7 +2,7 @@
 
 The steps are: unpack archives, read the source, encode and split its examples, check them, and write them. A model
 (``--artifacts``) or an *earlier* dataset (``--like``) can prescribe their form. Images take their own path after
-reading, in ``image_preparation.py``.
+reading, in ``images.py``.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Give the photos of a new run their sides and their labels."""
+"""Give a new run's photos their *side*, training or held out, and their labels. Open ``photo_labels.py`` first."""

@@ -1,1 +1,1 @@
-"""Build the model of a new run, and choose how its head learns."""
+"""Build the model of a new run, and choose how its head learns. Open ``pretrained.py`` first."""

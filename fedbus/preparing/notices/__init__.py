@@ -1,1 +1,1 @@
-"""Collect what the requester reads before a run starts."""
+"""Collect what the requester reads before a run starts. Open ``start_notices.py`` first."""

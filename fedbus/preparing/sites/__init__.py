@@ -1,1 +1,1 @@
-"""Prepare runs whose examples stay at sites."""
+"""Prepare runs whose examples stay at sites. Open ``site_run.py`` first."""

@@ -1,1 +1,1 @@
-"""Prepare fits and studies."""
+"""Prepare a *fit*, which is one regression, or a *study*, which follows a plan. Open ``fit_run.py`` first."""

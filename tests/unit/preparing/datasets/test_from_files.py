@@ -14,7 +14,7 @@ from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, QuestionError, TableError
 from fedbus.data.preparing.options import Preparation
-from fedbus.preparing.datasets import from_files as data_preparation
+from fedbus.preparing.datasets import from_files
 from fedbus.preparing.datasets.folder import PreparedData
 from fedbus.preparing.datasets.from_files import prepare_data
 from tests.support.folders import names_in
@@ -105,7 +105,7 @@ def test_a_model_gets_its_columns_and_a_warning_of_large_values(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     model = VectorSpec(architecture="mlp", values=2, classes=("b", "a"), parameters_total=1, licence="MIT")
-    monkeypatch.setattr(data_preparation, "load_manifest", lambda path, verify: SimpleNamespace(model=model, files={}))
+    monkeypatch.setattr(from_files, "load_manifest", lambda path, verify: SimpleNamespace(model=model, files={}))
     table = "id,size,label\n" + "".join(f"{at * 7 % 31},{at * 100},{'ab'[at % 2]}\n" for at in range(9))
     found = prepare(table, tmp_path / "out", model=tmp_path)
     (manifest,) = found.manifests
