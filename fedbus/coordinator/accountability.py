@@ -18,8 +18,8 @@ from fedbus.bus.schemas.audit import KEPT_ENTRIES, Action, AuditEntry
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.bus.schemas.tokens import TokenRecord
 from fedbus.coordinator.removal_notes import RemovalNote, note_removal
+from fedbus.runs.local_user import local_user
 from fedbus.runs.public_tokens import check_new_token
-from fedbus.runs.steering import local_user
 
 
 async def store_token(bus: Bus, record: TokenRecord, by: str = "") -> None:

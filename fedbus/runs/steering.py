@@ -7,8 +7,6 @@ publishes the one event to which the agents react.
 from __future__ import annotations
 
 import contextlib
-import os
-import pwd
 
 from fedbus.agents.core.rounds.run_state import RunState
 from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundStarted, RunFinished
@@ -16,8 +14,8 @@ from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import EventBus, find_data, newest_data
-from fedbus.bus.schemas.audit import MAX_PERSON
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT
+from fedbus.runs.local_user import local_user
 from fedbus.runs.lookup import end_of, events_so_far, find_run
 from fedbus.runs.site_restart import how_to_go_on
 
@@ -137,11 +135,3 @@ async def check_round(bus: EventBus, run: str, number: int) -> None:
             following = f"fedbus round start {run} starts the next one"
         hint = another if state.finished else following
         raise RoundRefusedError(reason, hint=hint)
-
-
-def local_user() -> str:
-    """Return the operating system's name for the user of this process. Environment variables do not change it."""
-    try:
-        return pwd.getpwuid(os.getuid()).pw_name[:MAX_PERSON]
-    except KeyError:
-        return f"user {os.getuid()}"

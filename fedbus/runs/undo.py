@@ -35,9 +35,10 @@ from fedbus.bus.schemas.audit import AuditEntry
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Ref
+from fedbus.runs.local_user import local_user
 from fedbus.runs.lookup import await_event, end_of, events_so_far, find_run
 from fedbus.runs.models import RoundChoice, find_models
-from fedbus.runs.steering import RoundRefusedError, check_round, local_user
+from fedbus.runs.steering import RoundRefusedError, check_round
 from fedbus.visitors.removals import parts_in
 
 ATTEMPTS = 5

@@ -32,9 +32,10 @@ from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import decode_examples
 from fedbus.requests.sources import AnySources, RunObjects, StoredSources
+from fedbus.runs.local_user import local_user
 from fedbus.runs.lookup import await_event, first_event, is_deleted
 from fedbus.runs.public_tokens import check_new_run
-from fedbus.runs.steering import local_user, names_people
+from fedbus.runs.steering import names_people
 from fedbus.starting.attack_start import prepare_attack
 from fedbus.starting.head_start import with_first_head
 from fedbus.starting.stored_sources import store_sources

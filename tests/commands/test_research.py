@@ -16,7 +16,7 @@ from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.tokens import id_of
 from fedbus.bus.schemas.values import Ref
-from fedbus.runs.steering import local_user
+from fedbus.runs.local_user import local_user
 from tests.commands.conftest import Shell
 from tests.commands.federation import STUDY, Federation, only
 from tests.conftest import wait_for
