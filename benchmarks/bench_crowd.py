@@ -9,7 +9,7 @@ import argparse
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
@@ -36,8 +36,15 @@ from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Images, Model
 from fedbus.bus.schemas.values import Ref
 
-LARGEST_DIFFERENCE = 1e-5
+ROUNDING = 1e-5
 """Largest L2 norm of the difference between two updates of a user, relative to that of the update."""
+AMPLIFIED_ROUNDING = 0.03
+"""The same after several steps of the CNN, in which rounding can switch a ReLU or change the winner of a pooling.
+
+A change of its weights by 1e-7 changes an update by up to 0.85 % after five steps.
+"""
+FIRST_STEPS = 2
+"""Steps after which every model must agree within ``ROUNDING``. The second starts from the user's own parameters."""
 _REF = Ref(name="sha256-" + "0" * 64, size=1, sha256="0" * 64)
 
 
@@ -51,6 +58,7 @@ class Round:
         images: images of each user.
         batch: examples in a training step, or None for each misclassified image with its copies.
         colour: whether the model takes coloured images of 32x32 pixels.
+        tolerance: largest relative difference between two whole updates of a user.
     """
 
     model: str
@@ -58,6 +66,7 @@ class Round:
     images: int
     batch: int | None = None
     colour: bool = False
+    tolerance: float = ROUNDING
 
     def artifacts(self) -> Path:
         """Return the folder with the model's artifacts. Build them if they do not exist."""
@@ -91,7 +100,7 @@ class Round:
 ROUNDS = {
     "default": Round("vit", users=100, images=20),
     "lr-mnist": Round("logistic-regression", users=10, images=60, batch=10),
-    "cnn": Round("small-cnn", users=4, images=50, batch=10, colour=True),
+    "cnn": Round("small-cnn", users=4, images=50, batch=10, colour=True, tolerance=AMPLIFIED_ROUNDING),
 }
 
 
@@ -101,23 +110,27 @@ def compare(name: str, planned: Round, turns: int, threads: int) -> None:
     manifest = load_manifest(folder)
     files = artifact_paths(manifest, folder)
     kind = open_task_type("image-classification", manifest.model)
-    tasks = planned.tasks(np.fromfile(files["trainable"], "<f4"))
+    base = np.fromfile(files["trainable"], "<f4")
     engine = StepEngine(manifest, files, threads=threads)
     crowd = ManyUsersEngine(manifest, files, threads=threads)
 
-    def one_by_one() -> list[TaskResult]:
+    def one_by_one(tasks: list[TaskInputs]) -> list[TaskResult]:
         return [run_task(task, kind, engine, lambda _: None, time.monotonic) for task in tasks]
 
-    def all_at_once() -> list[TaskResult]:
+    def all_at_once(tasks: list[TaskInputs]) -> list[TaskResult]:
         return run_tasks(tasks, kind, crowd, time.monotonic)
 
+    if planned.batch:
+        short_tasks = replace(planned, images=FIRST_STEPS * planned.batch).tasks(base)
+        check(one_by_one(short_tasks), all_at_once(short_tasks), ROUNDING)
+    tasks = planned.tasks(base)
+    check(one_by_one(tasks), all_at_once(tasks), planned.tolerance)
     ways = [one_by_one, all_at_once]
-    check(*(way() for way in ways))
     times: list[list[float]] = [[], []]
     for _ in range(turns):
         for way, measured in zip(ways, times, strict=True):
             started = time.process_time()
-            way()
+            way(tasks)
             measured.append((time.process_time() - started) * 1e3 / len(tasks))
     alone, together = map(min, times)
     report(
@@ -130,12 +143,13 @@ def compare(name: str, planned: Round, turns: int, threads: int) -> None:
     )
 
 
-def check(alone: Sequence[TaskResult], together: Sequence[TaskResult]) -> None:
-    """Exit with an error if the updates of a user differ by more than rounding."""
+def check(alone: Sequence[TaskResult], together: Sequence[TaskResult], tolerance: float) -> None:
+    """Exit with an error if the updates of a user differ by more than this fraction of their norm."""
     for one, other in zip(alone, together, strict=True):
         difference = float(np.linalg.norm(one.delta - other.delta))
-        if difference > LARGEST_DIFFERENCE * float(np.linalg.norm(one.delta)):
-            sys.exit(f"the updates differ by {difference:.2g}")
+        size = float(np.linalg.norm(one.delta))
+        if not difference <= tolerance * size:
+            sys.exit(f"an update of norm {size:.2g} differs by {difference:.2g}, which is more than rounding")
 
 
 def main() -> None:
