@@ -6,7 +6,8 @@ import page from '../../../browser_client/vite.config.ts';
 const root = fileURLToPath(new URL('.', import.meta.url));
 
 export default async (env: Parameters<typeof page>[0]) => {
-  const clientConfig = await page(env);
+  // The production mode also packs fedbus-client and writes licence notices. This page is never distributed.
+  const clientConfig = await page({ ...env, mode: 'harness' });
   // Without the packages of the other libraries, only the client's engines are measured.
   const external = existsSync(`${root}node_modules`) ? [] : [/^@(tensorflow|jax-js)\//];
   return {
