@@ -1,11 +1,12 @@
 """Measure each way to install fedbus: its time, its size, and how fast ``fedbus site join --help`` answers.
 
-pip installs the last commit into empty environments outside the checkout, without its cache. The baseline is the last
-release that had no small install for sites.
+pip installs the last commit into empty environments outside the checkout, without its cache. The ratios compare with
+the first install.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import subprocess
 import sys
@@ -18,7 +19,6 @@ from pathlib import Path
 from release.building import PACK_SITE_WHEEL
 
 ROOT = Path(__file__).parents[1]
-BASELINE = "09d6d0dc"
 HELP_TURNS = 9
 """How often each install prints the help. The fastest turn counts, because the first one compiles modules."""
 _BLOCK_BYTES = 512
@@ -58,10 +58,10 @@ def install(name: str, parent: Path, *arguments: str | Path) -> Install:
     return Install(name, folder, seconds, megabytes_of(folder) - empty)
 
 
-def install_all(folder: Path) -> list[Install]:
-    """Install the baseline, the whole fedbus, and each small install for sites."""
+def install_all(folder: Path, earlier: str | None) -> list[Install]:
+    """Install the earlier commit if one is given, the whole fedbus, and each small install for sites."""
     url = f"git+{ROOT.as_uri()}"
-    installs = [install(f"commit {BASELINE}, from a git URL", folder, f"{url}@{BASELINE}")]
+    installs = [install(f"commit {earlier}, from a git URL", folder, f"{url}@{earlier}")] if earlier else []
     installs.append(install("fedbus, from a git URL", folder, url))
 
     python = installs[-1].folder / "bin" / "python"
@@ -89,8 +89,11 @@ def help_seconds(installs: list[Install]) -> dict[Install, float]:
 
 def main() -> None:
     """Print a table with a row for each install."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--against", metavar="COMMIT", help="first install this earlier commit")
+    arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
-        installs = install_all(Path(folder))
+        installs = install_all(Path(folder), arguments.against)
         helps = help_seconds(installs)
     print("| install | MB | seconds | help, seconds | help, ratio |")
     print("| --- | --- | --- | --- | --- |")

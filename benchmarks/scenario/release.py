@@ -1,8 +1,8 @@
-"""Time the main job beside an earlier commit: ``python -m benchmarks.scenario.release --shop FOLDER``.
+"""Time the main job of the last commit, or of several: ``python -m benchmarks.scenario.release --shop FOLDER``.
 
-Both versions run ``fedbus demo`` in one browser, on the same photos and with the same labeller. Their caches are empty,
-except for the downloads from the Hugging Face hub. On two cores, the shop takes ten minutes, and the example half an
-hour. Logs, reports and caches stay in ``benchmarks/out/release``.
+Each commit runs ``fedbus demo`` in one browser, on the same photos and with the same labeller. Its caches are empty,
+except for the downloads from the Hugging Face hub. On two cores, a commit takes five minutes for the shop, and fifteen
+for the example. Logs, reports and caches stay in ``benchmarks/out/release``.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def checkout(commit: str, folder: Path) -> Path:
 
 
 def _download() -> None:
-    """Download the models, so that neither version waits for the network."""
+    """Download the models, so that no commit waits for the network."""
     snapshot_download(NAMES_FROM, allow_patterns=["*.json"])
     for model in (DEFAULT_MODEL, CONVNEXT):
         snapshot_download(model, allow_patterns=["*.json", "*.safetensors", "README.md"])
@@ -117,13 +117,12 @@ def _run_logged(command: list[str], folder: Path, environment: dict[str, str]) -
 def main() -> None:
     """Print a table for each case."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--commits", nargs=2, default=["HEAD", "9026a199"], metavar=("NEW", "OLD"))
+    parser.add_argument("--commits", nargs="+", default=["HEAD"], help="they must run with the installed packages")
     parser.add_argument("--cases", nargs="+", choices=USERS, default=list(USERS))
     parser.add_argument("--shop", type=Path, required=True, help=shop.HELP)
     arguments = parser.parse_args()
     _download()
-    new_commit, old_commit = arguments.commits
-    sources = [checkout(new_commit, RESULTS / "new"), checkout(old_commit, RESULTS / "old")]
+    sources = [checkout(commit, RESULTS / f"commit{number}") for number, commit in enumerate(arguments.commits, 1)]
     results = {}
     for case in arguments.cases:
         photos = shop_photos(arguments.shop, RESULTS / "photos") if case == "shop" else example_photos()
@@ -133,10 +132,9 @@ def main() -> None:
             print(f"{folder} ...", flush=True)
             figures.append(measure(source, photos, USERS[case], folder))
         results[case] = figures
-        new, old = figures
-        table = Table(f"{case}, seconds", new_commit, old_commit, "ratio")
-        for step in new:
-            table.add_row(step, f"{new[step]:.1f}", f"{old[step]:.1f}", f"{new[step] / old[step]:.2f}")
+        table = Table(f"{case}, seconds", *arguments.commits)
+        for step in figures[0]:
+            table.add_row(step, *(f"{seconds[step]:.1f}" for seconds in figures))
         Console().print(table)
         write("release", results)
     for source in sources:
