@@ -20,6 +20,7 @@ from statistics import median
 
 import numpy as np
 
+from benchmarks import needs
 from benchmarks.common import report
 from benchmarks.peers.environments import BUILD
 from benchmarks.peers.ours import rounds_of
@@ -74,6 +75,7 @@ def array_rounds(run: SimulatedBus, folder: Path, *, trains: bool, hashes: bool)
 def main() -> None:
     """Report both workloads, as medians of five turns."""
     argparse.ArgumentParser(description=__doc__).parse_args()
+    needs.fashion_mnist()
     for name, trains in (("empty", False), ("lr-mnist", True)):
         prepare(WORKLOADS[name], folder := BUILD / "tasks" / name)
         file = resolve_settings(json.loads((folder / SETTINGS).read_text()), Path())

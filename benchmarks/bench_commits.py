@@ -15,6 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from benchmarks import needs
 from benchmarks.common import report
 
 ROOT = Path(__file__).parents[1]
@@ -62,6 +63,8 @@ def main() -> None:
     parser.add_argument("--workloads", nargs="+", choices=tuple(WORKLOADS), default=tuple(WORKLOADS))
     parser.add_argument("--turns", type=int, default=7, help="measurements of each commit; default: %(default)s")
     arguments = parser.parse_args()
+    if "lr-mnist" in arguments.workloads:
+        needs.fashion_mnist()
     with tempfile.TemporaryDirectory(prefix="fedbus-commit-") as folder:
         earlier = Path(folder)
         unpack(arguments.against, earlier)

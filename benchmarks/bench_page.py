@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from playwright.async_api import Browser, Page, Request, async_playwright
 
+from benchmarks import needs
 from benchmarks.common import write
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -22,7 +23,6 @@ from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.dashboard.routes import with_dashboard
-from fedbus.system.chromium import find_chromium
 from tests.browser.runs_to_view import a_run, recording_of
 from tests.support.builders import RUN
 
@@ -93,7 +93,7 @@ async def measure() -> dict[str, Any]:
     """Run all measurements."""
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(
-            executable_path=find_chromium(), args=["--no-sandbox", "--disable-gpu"]
+            executable_path=needs.chromium(), args=["--no-sandbox", "--disable-gpu"]
         )
         with tempfile.TemporaryDirectory() as name:
             folder = Path(name)

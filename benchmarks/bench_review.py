@@ -15,10 +15,10 @@ from pathlib import Path
 
 from playwright.async_api import Browser, Page, async_playwright
 
+from benchmarks import needs
 from benchmarks.common import write
 from fedbus.labels.label_list import LabelList
 from fedbus.labels.server import review_page
-from fedbus.system.chromium import find_chromium
 from tests.support.label_lists import grouped_photos, listed
 
 FEW, MANY = 200, 5_000
@@ -76,7 +76,7 @@ async def measure(folder: Path) -> dict[str, dict[str, float]]:
     result = {}
     async with async_playwright() as playwright:
         flags = ["--no-sandbox", "--disable-gpu"]
-        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=flags)
+        browser = await playwright.chromium.launch(executable_path=needs.chromium(), args=flags)
         for count in (FEW, MANY):
             os.environ["FEDBUS_REVIEW_FOLDER"] = str(folder / str(count))
             photos = grouped_photos(count, CLASSES, SIDE)

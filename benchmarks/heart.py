@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import importlib
 import os
 import re
 import ssl
@@ -26,6 +25,7 @@ from statistics import mean
 import httpx2
 import pandas as pd
 
+from benchmarks import needs
 from benchmarks.common import write
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, UserEvaluated
 from fedbus.bus.schemas.envelope import parse_event
@@ -52,7 +52,7 @@ FEDBUS = (sys.executable, "-m", "fedbus")
 
 def write_tables(folder: Path) -> None:
     """Write ``SITE.csv`` and ``SITE-test.csv`` for all hospitals and baselines."""
-    split = importlib.import_module("sklearn.model_selection").train_test_split
+    split = needs.sklearn("model_selection").train_test_split
     tables = {}
     for name, sizes in HOSPITALS.items():
         rows = pd.read_csv(
@@ -196,6 +196,8 @@ def main() -> None:
     parser.add_argument("--settings", nargs="+", choices=SETTINGS, default=[*SETTINGS])
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
+    needs.packages("sklearn")
+    needs.programs("unshare", "ip", "openssl")
     if not arguments.inside:
         network = f'ip link set lo up; ip link add hub up type bridge; ip address add {HUB}/24 dev hub; exec "$@"'
         command = [sys.executable, "-m", "benchmarks.heart", *sys.argv[1:], "--inside"]

@@ -10,7 +10,6 @@ scikit-learn have its defaults, and their rows are not guarded by ``--min-count`
 from __future__ import annotations
 
 import argparse
-import importlib
 import logging
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -25,8 +24,10 @@ from numpy.typing import NDArray
 from scipy.special import softmax
 
 import fedbus
+from benchmarks import needs
 from benchmarks.common import write
 from benchmarks.fits.studies import Fitted
+from benchmarks.needs import sklearn
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
@@ -94,11 +95,6 @@ class Additive(NamedTuple):
 
     score: float
     rounds: int
-
-
-def sklearn(module: str) -> Any:
-    """Import a module of scikit-learn, on which fedbus does not depend."""
-    return importlib.import_module(f"sklearn.{module}")
 
 
 def write_schema(files: Mapping[str, Path], label: str, schema: Path) -> dict[str, Path]:
@@ -243,6 +239,7 @@ def main() -> None:
     parser.add_argument("tables", nargs="*", metavar="TABLE[=LABEL]", help="default: the known ones in the folder")
     parser.add_argument("--rounds", type=int, default=10)
     arguments = parser.parse_args()
+    needs.packages("sklearn")
     labels = {}
     tables_in_folder = [name for name in LABELS if (arguments.folder / name).is_dir()]
     for table in arguments.tables or tables_in_folder:

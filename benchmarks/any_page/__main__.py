@@ -19,12 +19,13 @@ from playwright.async_api import async_playwright
 from rich.console import Console
 from rich.table import Table
 
+from benchmarks import needs
 from benchmarks.any_page import sites
 from benchmarks.any_page.browser import PageError, Visit, visit
 from benchmarks.any_page.sites import OURS
 from benchmarks.any_page.task import ACCURACY_TOLERANCE, LOSS_TOLERANCE, Reference, prepare
 from benchmarks.common import write
-from fedbus.system.chromium import FLAGS, find_chromium
+from fedbus.system.chromium import FLAGS
 
 MBIT_S = 50
 SPEED = "examples a second"
@@ -77,7 +78,7 @@ async def race(folders: Mapping[str, Path], repeat: int, seconds: float) -> tupl
     async with (
         async_playwright() as playwright,
         await playwright.chromium.launch(
-            executable_path=find_chromium(), args=FLAGS, chromium_sandbox=os.geteuid() != 0
+            executable_path=needs.chromium(), args=FLAGS, chromium_sandbox=os.geteuid() != 0
         ) as browser,
     ):
         for name, site in folders.items():

@@ -5,6 +5,7 @@ Name ``sweep``, ``users`` or ``cifar-slice`` to measure only these. It fails if 
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import subprocess
@@ -16,6 +17,7 @@ from statistics import fmean
 from typing import Any, NamedTuple
 
 import fedbus
+from benchmarks import needs
 from benchmarks.cluster.machines import build_network, dask_cluster, ray_cluster, traffic
 from benchmarks.common import report
 from benchmarks.peers.environments import BUILD, environment, python_of
@@ -135,8 +137,10 @@ def cifar_slice() -> None:
 def main() -> None:
     """Prepare the workload, and start again in namespaces without a way to other machines."""
     parts = {"sweep": sweep, "users": users, "cifar-slice": cifar_slice}
-    if not (names := {*sys.argv[1:]} or {*parts}) <= parts.keys():
-        sys.exit(__doc__)
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", choices=parts, help="default: all")
+    names = parser.parse_args().parts or list(parts)
+    needs.programs("unshare", "ip")
     if os.getpid() != 1:
         CIFAR.mkdir(parents=True, exist_ok=True)
         if "cifar-slice" in names:

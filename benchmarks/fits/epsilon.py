@@ -5,6 +5,7 @@ Usage: ``python -m benchmarks.fits.epsilon``. It installs dp-accounting into an 
 
 from __future__ import annotations
 
+import argparse
 import subprocess
 
 from benchmarks.common import write
@@ -24,6 +25,7 @@ def costs_of(epsilon: float) -> list[float]:
 
 def main() -> None:
     """Print the result for each usual budget, and fail if one is exceeded."""
+    argparse.ArgumentParser(description=__doc__).parse_args()
     results = {}
     for epsilon in (1.0, 3.0, 8.0):
         deviations = [str(deviation_for(cost)) for cost in costs_of(epsilon)]

@@ -17,7 +17,7 @@ from statistics import mean, median
 
 import numpy as np
 
-from benchmarks import tables
+from benchmarks import needs, tables
 from benchmarks.common import write
 from fedbus.agents.core.learning.integer_sums import UNIT
 from fedbus.agents.core.privacy.masks import RandomBytes
@@ -123,6 +123,7 @@ def main() -> None:
     parser.add_argument("tables", nargs="*", help="default: the known ones in the folder")
     parser.add_argument("--seeds", type=int, default=5)
     arguments = parser.parse_args()
+    needs.packages("sklearn")
     known = [name for name in tables.LABELS if (arguments.folder / name).is_dir()]
     if not known or {*arguments.tables} - {*known}:
         parser.error(f"the known tables in {arguments.folder} are: {', '.join(known) or 'none'}")

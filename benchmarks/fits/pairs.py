@@ -21,6 +21,7 @@ from pathlib import Path
 
 import numpy as np
 
+from benchmarks import needs
 from benchmarks.common import write
 from benchmarks.fits.studies import sites_in
 from benchmarks.tables import LABELS, Array, Rows, boosting, read_site, score, write_schema
@@ -121,6 +122,7 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("tables", nargs="*", default=["hmeq", "fraud", "taiwan", "fetal"])
     arguments = parser.parse_args()
+    needs.packages("sklearn")
     logging.disable(logging.WARNING)
     results = {}
     for name in arguments.tables:

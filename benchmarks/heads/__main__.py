@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from statistics import mean
 
+from benchmarks import needs
 from benchmarks.common import write
 from benchmarks.heads import curves, hostile
 from benchmarks.heads.sources import SOURCES
@@ -64,6 +65,7 @@ def main() -> None:
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=[*PARTS])
     parser.add_argument("--sources", nargs="+", choices=SOURCES, default=[*SOURCES])
     arguments = parser.parse_args()
+    needs.packages("sklearn")
     results = {}
     for name in arguments.sources:
         parts = arguments.parts

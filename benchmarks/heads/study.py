@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import csv
-import importlib
 import warnings
 from collections.abc import Sequence
 from pathlib import Path
@@ -13,6 +12,7 @@ import numpy as np
 from scipy.special import softmax
 
 import fedbus
+from benchmarks import needs
 from benchmarks.heads.sources import Example, Source
 from fedbus.agents.core.learning.features import UserFeatures
 from fedbus.agents.core.learning.integer_sums import Floats, Integers
@@ -105,7 +105,7 @@ class Study:
 
     def pooled(self, answers: Integers) -> Score:
         """Score scikit-learn's logistic regression with its default penalty, on the features of these examples."""
-        regression = importlib.import_module("sklearn.linear_model").LogisticRegression(max_iter=1_000)
+        regression = needs.sklearn("linear_model").LogisticRegression(max_iter=1_000)
         with warnings.catch_warnings():
             # It takes many classes among few answers for a regression target.
             warnings.filterwarnings("ignore", "The number of unique classes")

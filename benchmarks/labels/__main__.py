@@ -17,13 +17,14 @@ import numpy as np
 from rich.console import Console
 from rich.table import Table
 
+from benchmarks import needs
 from benchmarks.common import write
 from benchmarks.labels.encoded import FORMAT
 from benchmarks.labels.plain_script import PENALTIES
 from benchmarks.labels.sets import FURTHER_SETS, SETS, PhotoSet
 from benchmarks.labels.teaching import Floats, Training, raw_labels_of
+from benchmarks.needs import sklearn
 from benchmarks.scenario.judge import Judge
-from benchmarks.tables import sklearn
 from fedbus.agents.core.learning.class_sums import unit_rows
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
@@ -117,8 +118,7 @@ def main() -> None:
     parser.add_argument("--backbones", nargs="+", choices=BACKBONES, default=list(BACKBONES))
     parser.add_argument("--seeds", type=int, default=3)
     arguments = parser.parse_args()
-    # Fail before the long work if scikit-learn is missing.
-    sklearn("metrics")
+    needs.packages("sklearn")
     tables: dict[str, dict[str, dict[str, float]]] = defaultdict(dict)
     for name in arguments.sets:
         print(f"measuring {name}", flush=True)

@@ -56,7 +56,10 @@ class PhotoSet(NamedTuple):
 
     def photos(self, clones: Path) -> tuple[Photos, Photos]:
         """Return the training and the test photos that the benchmark uses."""
-        train, test = self.read(self.clone_in(clones))
+        clone = self.clone_in(clones)
+        train, test = self.read(clone)
+        if not train:
+            raise SystemExit(f"{clone} has no photos of this set. If they are in a ZIP file, unpack it in its folder.")
         return _first(train, self.trained), _first(test, self.tested)
 
 

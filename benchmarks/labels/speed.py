@@ -14,11 +14,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from importlib.util import find_spec
 from pathlib import Path
 
 from huggingface_hub.constants import HF_HOME
 
+from benchmarks import needs
 from benchmarks.common import report
 from benchmarks.labels.sets import SETS, Photos
 
@@ -76,8 +76,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("clones", type=Path)
     arguments, options = parser.parse_known_args()
-    if find_spec("sklearn") is None:
-        raise SystemExit("The plain script needs scikit-learn. Install it with pip.")
+    needs.packages("sklearn")
     waste = SETS["trash"]
     few = waste._replace(trained=WARM_UP_PHOTOS, tested=WARM_UP_PHOTOS).photos(arguments.clones)
     photos = waste._replace(trained=TRAINED, tested=TESTED).photos(arguments.clones)

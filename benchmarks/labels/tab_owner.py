@@ -15,9 +15,10 @@ from typing import NamedTuple
 
 from playwright.async_api import Locator, async_playwright
 
+from benchmarks import needs
 from benchmarks.labels.sets import Photos
 from benchmarks.labels.site_speed import FEDBUS, seconds_of
-from fedbus.system.chromium import FLAGS, WIDE_VECTORS, find_chromium
+from fedbus.system.chromium import FLAGS, WIDE_VECTORS
 from tests.support.site_tab import LAPTOP, SiteTab, link_of
 
 LABELS = 20
@@ -148,7 +149,7 @@ async def owner_of(invitation: Invitation, truth: Mapping[str, str]) -> AsyncIte
         async with async_playwright() as playwright:
             flags = [flag for flag in FLAGS if flag != WIDE_VECTORS]
             context = await playwright.chromium.launch_persistent_context(
-                profile, executable_path=find_chromium(), args=flags, chromium_sandbox=os.geteuid() != 0, **LAPTOP
+                profile, executable_path=needs.chromium(), args=flags, chromium_sandbox=os.geteuid() != 0, **LAPTOP
             )
             async with context:
                 await context.add_init_script(_WATCH_LABELS)

@@ -17,6 +17,7 @@ from pathlib import Path
 from rich.console import Console
 
 import fedbus
+from benchmarks import needs
 from benchmarks.common import write
 from benchmarks.peers import ours
 from benchmarks.peers.environments import BUILD, python_of, usage_of
@@ -25,8 +26,6 @@ from benchmarks.peers.sites import SITE_WORKLOADS, race_sites
 from benchmarks.peers.table import OURS, SIMULATED, disagreement, ratios, result_of, table_of
 from benchmarks.peers.task import Rounds
 from benchmarks.peers.workloads import WORKLOADS, Workload, prepare
-from fedbus.data.errors import SourceMissingError
-from fedbus.data.fashion_mnist import load_split
 
 ROUNDS = "rounds.json"
 RECORDING = "recording.jsonl.gz"
@@ -141,11 +140,8 @@ def main() -> None:
             parser.error(f"unknown name: {', '.join(sorted(unknown))}; choose from {', '.join(known)}")
     if arguments.repeat < 1 or (arguments.rounds is not None and arguments.rounds < 2):
         parser.error("--repeat is at least 1, and --rounds at least 2")
-    try:
-        if any(WORKLOADS[name].make for name in workloads if name in WORKLOADS):
-            load_split("test")
-    except SourceMissingError as error:
-        parser.error(f"{error.message} ({error.hint}); or choose --workloads empty,default")
+    if any(WORKLOADS[name].make for name in workloads if name in WORKLOADS):
+        needs.fashion_mnist()
     problems = []
     for name in workloads:
         if name in SITE_WORKLOADS:

@@ -10,6 +10,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from benchmarks import needs
 from benchmarks.peers.models import MODELS
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.options import BuildOptions
@@ -57,6 +58,7 @@ def coloured(images: NDArray[np.uint8], size: int) -> NDArray[np.uint8]:
 
 
 def _write(folder: Path, split: str, count: int | None, image: ImageFormat) -> None:
+    needs.fashion_mnist()
     loaded = load_split(split)
     images = loaded.images[:count]
     labels = loaded.labels[:count]

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 import pandas as pd
 
 import fedbus
+from benchmarks import needs
 from benchmarks.common import write
 from benchmarks.fits.studies import sites_in
 from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
@@ -64,6 +65,7 @@ class Agreement(NamedTuple):
 
 def figures_of_r(plan: Path, folder: Path) -> list[Figure]:
     """Let R compute a plan from its own reading of the formulas."""
+    needs.programs("Rscript")
     command = ["Rscript", str(Path(__file__).with_name("pooled.R")), str(folder)]
     output = subprocess.check_output(command, input=json.dumps(tomllib.loads(plan.read_text())), text=True)
     return [Figure(**json.loads(line)) for line in output.splitlines()]

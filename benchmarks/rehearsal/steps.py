@@ -9,8 +9,8 @@ from pathlib import Path
 
 from playwright.async_api import Page, async_playwright
 
+from benchmarks import needs
 from benchmarks.rehearsal.school import FLAG, Camera, School, lesson_command, shown
-from fedbus.system.chromium import find_chromium
 
 HONEST_ROUNDS = 3
 QUIET_ROUNDS = 1
@@ -110,7 +110,7 @@ async def rehearse(school: School, link: str, phones: int, on_screen: OnScreen) 
 async def give_lesson(model: Path, things: Sequence[str], camera: Camera, phones: int, on_screen: OnScreen) -> Outcome:
     """Start ``fedbus lesson`` and Chromium, and give a lesson."""
     async with lesson_command(model) as link, async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox", FLAG])
+        browser = await playwright.chromium.launch(executable_path=needs.chromium(), args=["--no-sandbox", FLAG])
         school = School(browser, things, camera)
         outcome = await rehearse(school, link, phones, on_screen)
         await school.close()

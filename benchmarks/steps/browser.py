@@ -19,9 +19,10 @@ from typing import Any
 
 from playwright.sync_api import Error, Page, sync_playwright
 
+from benchmarks import needs
 from benchmarks.steps.cases import Work
 from benchmarks.steps.contenders import CheckedSteps
-from fedbus.system.chromium import FLAGS, WIDE_VECTORS, find_chromium
+from fedbus.system.chromium import FLAGS, WIDE_VECTORS
 
 TAB = Path(__file__).parent / "tab"
 _CLIENT = Path(__file__).parents[2] / "browser_client"
@@ -108,7 +109,7 @@ def tab(cases: Path, *, gpu: str = "none", source: Path = TAB, wide_vectors: boo
         left_out = ("--disable-gpu", *(() if wide_vectors else (WIDE_VECTORS,)))
         flags = [*(flag for flag in FLAGS if flag not in left_out), *GPU[gpu]]
         browser = playwright.chromium.launch(
-            executable_path=find_chromium(), args=flags, chromium_sandbox=os.geteuid() != 0
+            executable_path=needs.chromium(), args=flags, chromium_sandbox=os.geteuid() != 0
         )
         try:
             page = browser.new_page()

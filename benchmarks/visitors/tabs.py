@@ -17,6 +17,7 @@ from PIL import Image
 from playwright.async_api import Browser, FilePayload, Page, async_playwright
 from starlette.responses import HTMLResponse
 
+from benchmarks import needs
 from benchmarks.common import OUT
 from benchmarks.visitors.rounds import PLACES, prepared
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed
@@ -27,7 +28,7 @@ from fedbus.bus.schemas.tokens import new_token
 from fedbus.replays.verify import verify_run
 from fedbus.runs.lookup import events_so_far
 from fedbus.starting.begin import begin_run
-from fedbus.system.chromium import FLAGS, find_chromium
+from fedbus.system.chromium import FLAGS
 from fedbus.system.local_system import running_system
 
 PAGE = """<!doctype html><meta name="viewport" content="width=device-width"><title>Birds</title>
@@ -101,7 +102,7 @@ async def teach_in_tabs(
             running_system(Path(folder), Path(folder, "logs"), gateway_port=0) as system,
             Bus.connect(system.connection.settings(), name="bench", wait_s=10) as bus,
             async_playwright() as playwright,
-            await playwright.chromium.launch(executable_path=find_chromium(), args=FLAGS) as browser,
+            await playwright.chromium.launch(executable_path=needs.chromium(), args=FLAGS) as browser,
         ):
             token, record = new_token("train", run="birds")
             await bus.tokens.put(record)
