@@ -50,6 +50,14 @@ HUB = "10.77.0.1"
 FEDBUS = (sys.executable, "-m", "fedbus")
 
 
+def data_folder(name: str) -> Path:
+    """Return the absolute path of the folder with the hospitals' files. Exit if one is missing."""
+    folder = Path(name).resolve()
+    if not all((folder / f"processed.{hospital}.data").is_file() for hospital in HOSPITALS):
+        raise SystemExit(f"{folder} must contain the four files processed.*.data of archive.ics.uci.edu/dataset/45.")
+    return folder
+
+
 def write_tables(folder: Path) -> None:
     """Write ``SITE.csv`` and ``SITE-test.csv`` for all hospitals and baselines."""
     split = needs.sklearn("model_selection").train_test_split
@@ -191,7 +199,7 @@ async def measure(seeds: int, settings: list[str]) -> dict[str, list[float]]:
 def main() -> None:
     """Move into a new network namespace, and print the results."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", type=lambda name: Path(name).resolve())
+    parser.add_argument("folder", type=data_folder)
     parser.add_argument("--seeds", type=int, default=5)
     parser.add_argument("--settings", nargs="+", choices=SETTINGS, default=[*SETTINGS])
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)

@@ -24,7 +24,7 @@ import pandas as pd
 
 from benchmarks.common import report
 from benchmarks.fits.studies import pooled
-from benchmarks.heart import COLUMNS, FEDBUS, HOSPITALS, fedbus, start
+from benchmarks.heart import COLUMNS, FEDBUS, HOSPITALS, data_folder, fedbus, start
 from benchmarks.peers.environments import environment, python_of
 
 REPEATS = 3
@@ -106,7 +106,7 @@ def measure() -> None:
 def main() -> None:
     """Measure in a temporary folder."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", type=lambda name: Path(name).resolve())
+    parser.add_argument("folder", type=data_folder)
     folder = parser.parse_args().folder
     # The commands then find the broker of `fedbus up` in their folder.
     os.environ.pop("NATS_URL", None)

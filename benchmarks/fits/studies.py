@@ -38,8 +38,11 @@ class Fitted(NamedTuple):
 
 
 def sites_in(folder: Path) -> dict[str, Path]:
-    """Return the CSV file of each site."""
-    return {file.stem: file for file in sorted(folder.glob("*.csv"))}
+    """Return the CSV file of each site. Exit if there is none."""
+    files = sorted(folder.glob("*.csv"))
+    if not files:
+        raise SystemExit(f"{folder} must contain a CSV file for each site.")
+    return {file.stem: file for file in files}
 
 
 def schema_in(folder: Path, label: str, event: str = "") -> Path:

@@ -198,6 +198,8 @@ def main() -> None:
     parser.add_argument("--tables", nargs="+", choices=ROWS, default=list(ROWS))
     parser.add_argument("--seeds", type=int, default=3)
     arguments = parser.parse_args()
+    if not arguments.others.is_dir():
+        raise SystemExit(f"{arguments.others} is missing. Name {OTHERS_HELP}.")
     if not arguments.shop and arguments.tables != [EXAMPLE]:
         parser.error(f"--shop is required, except with --tables {EXAMPLE}")
     for name in arguments.tables:
