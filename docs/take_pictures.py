@@ -2,8 +2,9 @@
 
 This script starts fedbus in a temporary folder, opens the dashboard in Chromium, and writes each view to docs/pictures
 as a PNG with 256 colours. ``make screenshots ARGS="NAME …"`` takes only the screenshots with these names.
-``ARGS=runs/NAME/report.html`` takes the picture of corrected photos from a report of ``make scenario``, and
-``ARGS=labels/NAME.csv`` that of the review page from its labels.
+``ARGS=runs/NAME/report.html`` takes the picture of corrected photos from a report of ``make scenario``,
+``ARGS=labels/NAME.csv`` that of the review page from its labels, and ``ARGS=GroceryStoreDataset`` that of an owner's
+page from a clone of that repository.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from pathlib import Path
 from playwright.async_api import expect
 
 from docs.screenshots.dashboard import NAMES, dashboard
-from docs.screenshots.other_pages import element, lesson
+from docs.screenshots.other_pages import element, lesson, owner
 from docs.screenshots.results import LEAKS, corrected, leak, review
 from docs.screenshots.studies import fit, sites, study
 
@@ -33,6 +34,9 @@ async def main(names: list[str]) -> None:
     expect.set_options(timeout=120_000)
     if names and (take_file := OF_FILES.get(Path(names[0]).suffix)):
         await take_file(Path(names[0]))
+        return
+    if names and Path(names[0], "dataset").is_dir():
+        await owner(Path(names[0]))
         return
     known = [*SEPARATE, *NAMES]
     chosen = set(names or known)

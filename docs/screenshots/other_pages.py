@@ -1,4 +1,4 @@
-"""Take the screenshots of the element in a website, and of a lesson."""
+"""Take the screenshots of the element in a website, of a lesson, and of a site in a browser."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import io
 import re
+from itertools import islice
+from pathlib import Path
 from urllib.parse import urljoin
 
 from PIL import Image
@@ -15,8 +17,10 @@ from starlette.responses import HTMLResponse
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
+from benchmarks.labels.sets import SETS
+from benchmarks.labels.tab_owner import owner_of, run_of, write_album
 from benchmarks.rehearsal.steps import give_lesson
-from docs.screenshots.camera import chromium, keep
+from docs.screenshots.camera import FOLDER, chromium, keep
 from docs.screenshots.instance import STREET, started
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening, serving
@@ -25,6 +29,8 @@ from fedbus.lesson.model_folder import default_folder
 
 TAUGHT = ("dress", "sneaker", "bag")
 """Classes that a visitor of another site teaches a model."""
+OF_THE_OWNER = ("Apple", "Avocado", "Leek", "Onion", "Orange", "Pepper")
+"""Classes of the shop's photos that an owner labels."""
 
 
 async def element() -> None:
@@ -84,3 +90,20 @@ async def lesson() -> None:
             keep("lesson", await page.screenshot())
 
     await give_lesson(default_folder(), ("sneaker", "bag"), camera, 12, on_screen)
+
+
+async def owner(clone: Path) -> None:
+    """Take the last step of an owner who has labelled twenty of 80 photos from a clone of the Grocery Store Dataset."""
+    train, _ = SETS["shop"].read(clone.resolve())
+    of_classes = ((photo, name) for photo, name in train.items() if name in OF_THE_OWNER)
+    photos = dict(islice(of_classes, 80))
+    async with started("native:1") as fedbus:
+        with contextlib.chdir(fedbus.folder), run_of("shop", 1, OF_THE_OWNER) as (invitation,):
+            album = Path("photos")
+            async with owner_of(invitation, write_album(photos, album)) as visitor:
+                await visitor.choose(album)
+                await visitor.label()
+                await visitor.tab.approve()
+                await visitor.tab.model()
+                await visitor.tab.page.locator("canvas:not([data-state])").first.wait_for(state="detached")
+                await visitor.tab.page.screenshot(path=FOLDER / "owner.jpg", quality=80)
