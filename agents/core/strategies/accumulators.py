@@ -21,7 +21,7 @@ _WIDEST_CLIP = 3
 
 
 def clips_closely(multiple: float | None, updates: int) -> bool:
-    """Return whether clipping to this multiple of the median norm limits one hostile update among this many."""
+    """Return whether clipping to this multiple of the median norm limits one hostile update among so many."""
     return 0 < (multiple or 0) <= _WIDEST_CLIP and updates >= FEWEST_FOR_MEDIAN
 
 
@@ -107,5 +107,5 @@ class StoringStrategy(Strategy[StoredUpdates]):
         return StoredUpdates(parameters)
 
     def withstands_one(self, updates: int) -> bool:
-        """Return whether its settings limit the influence of one hostile update among this many."""
+        """Return whether its settings limit the influence of one hostile update among so many."""
         return updates >= FEWEST_FOR_MEDIAN

@@ -83,12 +83,12 @@ def _products(rows: NDArray[np.float64]) -> NDArray[np.float64]:
 
 
 def _bits_of(parameters: int) -> int:
-    """Return the number of bits for which the sum of this many products fits into an int64."""
+    """Return the number of bits for which the sum of so many products fits into an int64."""
     return min(_LARGEST_BITS, (62 - parameters.bit_length()) // 2)
 
 
 def scale_of(largest: float, bits: int) -> float:
-    """Return the power of 2 that turns values up to ``largest`` into integers of this many bits."""
+    """Return the power of 2 that turns values up to ``largest`` into integers of so many bits."""
     return float(np.ldexp(1.0, bits - int(np.frexp(largest)[1])))
 
 

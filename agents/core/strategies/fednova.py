@@ -70,7 +70,7 @@ class NormalisedMean:
 
 
 def _steps_with_momentum(steps: int, momentum: float) -> float:
-    """Return a_i: how many steps of plain SGD this many steps with momentum are worth.
+    """Return a_i: how many steps of plain SGD so many steps with momentum are worth.
 
     The result has the precision of float32, which hides nearly all differences between CPUs in the last digits of the
     power.
@@ -80,7 +80,7 @@ def _steps_with_momentum(steps: int, momentum: float) -> float:
 
 
 def _steps_with_pull(steps: int, pull: float) -> float:
-    """Return a_i: how many steps of plain SGD this many steps with a proximal term are worth.
+    """Return a_i: how many steps of plain SGD so many steps with a proximal term are worth.
 
     The result has the precision of float32, as that of ``_steps_with_momentum``.
 

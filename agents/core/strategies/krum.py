@@ -26,7 +26,7 @@ MAX_COMPARED = 1_000
 class ComparesUpdates(StoringStrategy):
     """A rule that withstands f hostile updates among at least ``UPDATES_PER_HOSTILE`` * f + 3.
 
-    A run whose rounds cannot have enough updates is refused. If a round gets fewer, for example at its deadline, f is
+    A run whose rounds cannot have so many updates is refused. If a round gets fewer, for example at its deadline, f is
     the largest number that its updates allow.
     """
 
@@ -41,7 +41,7 @@ class ComparesUpdates(StoringStrategy):
     )
 
     def problem_with(self, updates: int) -> str:
-        """Return why the strategy cannot combine this many updates; empty if it can."""
+        """Return why the strategy cannot combine so many updates; empty if it can."""
         if updates > MAX_COMPARED:
             return f"it compares at most {MAX_COMPARED} updates, and a round can have {updates}"
         needed = self.UPDATES_PER_HOSTILE * (self.hostile or 0) + 3
@@ -50,7 +50,7 @@ class ComparesUpdates(StoringStrategy):
         return ""
 
     def withstands_one(self, updates: int) -> bool:
-        """Return whether this many updates allow a hostile one, and the settings expect it."""
+        """Return whether so many updates allow a hostile one, and the settings expect it."""
         return self.hostile != 0 and updates >= self.UPDATES_PER_HOSTILE + 3
 
     def compare(self, updates: StoredUpdates) -> tuple[NDArray[np.float64], int]:

@@ -263,7 +263,7 @@ class Strategy[G: Accumulator](Frozen):
         raise NotImplementedError(f"{type(self).__name__} has no method new_accumulator")
 
     def problem_with(self, updates: int) -> str:
-        """Return why the strategy cannot combine this many updates, or an empty string if it can.
+        """Return why the strategy cannot combine so many updates, or an empty string if it can.
 
         A run is refused if there is a problem with the largest possible number of updates in a round. A round can still
         have fewer updates, if clients are late.

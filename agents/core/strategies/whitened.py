@@ -12,7 +12,7 @@ updates, weighted by their numbers of examples. G starts at 0 and is the server 
     weights <- weights + server_learning_rate * sqrt(n) * |D| * S / |S|
 
 |.| is the Frobenius norm. The factor sqrt(n) suits users who correct different classes, because the mean of n unrelated
-updates is that much shorter than one of them. The head's bias gets the plain mean.
+updates is so much shorter than one of them. The head's bias gets the plain mean.
 
 If users correct the same classes, their mean stays long, and that step overshoots. ``reach`` shortens it until
 
@@ -161,7 +161,7 @@ def _add_upper_moments(moments: _Matrix, rows: _Matrix) -> None:
 
 
 def _as_integers(values: _Matrix, bits: int) -> tuple[_Matrix, float]:
-    """Return the values as integers of this many bits, and the factor by which they were multiplied."""
+    """Return the values as integers of so many bits, and the factor by which they were multiplied."""
     scale = scale_of(float(np.abs(values).max(initial=0)), bits)
     return np.rint(values * scale), scale
 
