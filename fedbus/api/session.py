@@ -38,14 +38,14 @@ from fedbus.preparing.sites.adapting import adapted_to_sites
 from fedbus.reports.details import note_fit_result, read_details
 from fedbus.reports.saved_report import save_report
 from fedbus.reports.tables import TableName, TableUnknownError, table_of
-from fedbus.requests.request import RunRequest
+from fedbus.requests.request import RunRequest, new_run_name
 from fedbus.requests.resolving import PreparedRun
 from fedbus.result_tables.typed import as_frame
 from fedbus.runs.lookup import CONNECT_S, events_so_far, find_run
 from fedbus.runs.steering import begin_round, cancel_run, round_to_request
 from fedbus.runs.views.refusals import refusal_of
 from fedbus.runs.views.run import RunView
-from fedbus.starting.begin import begin_run, new_run_name
+from fedbus.starting.begin import begin_run
 from fedbus.starting.from_run import successor_of
 from fedbus.status.changes import ObstacleLog, report_changes
 from fedbus.status.diagnosis import Diagnosis, diagnosing

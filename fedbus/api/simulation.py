@@ -22,7 +22,7 @@ from fedbus.bus.schemas.subjects import valid_token
 from fedbus.coordinator.site_lookup import with_sites
 from fedbus.preparing.notices.data_notices import DataNotice
 from fedbus.preparing.notices.start_notices import start_notices
-from fedbus.requests.request import RunRequest
+from fedbus.requests.request import RunRequest, new_run_name
 from fedbus.requests.resolving import PreparedRun
 from fedbus.requests.sources import SiteSources
 from fedbus.runs.models import find_models
@@ -32,7 +32,6 @@ from fedbus.simulation.learners.with_function import TrainUser
 from fedbus.simulation.simulate import SimulationOptions
 from fedbus.simulation.simulate import simulate as simulate_run
 from fedbus.sites.rehearsal import rehearse, summaries_of
-from fedbus.starting.begin import new_run_name
 
 if TYPE_CHECKING:
     from fedbus.api.datasets import Dataset, SuggestedModel

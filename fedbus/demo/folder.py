@@ -34,9 +34,9 @@ from fedbus.preparing.models.default import MODEL_FOLDER
 from fedbus.preparing.raw_sources import STAMP
 from fedbus.requests.given_classes import given_classes
 from fedbus.requests.manifest_cache import manifest_in
+from fedbus.requests.request import new_run_name
 from fedbus.requests.sources import RunSources
 from fedbus.runs.lookup import DATA_FOLDER, RECORDING
-from fedbus.starting.begin import new_run_name
 from fedbus.system import AGENTS
 from fedbus.system.local_system import files_of_system
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -109,3 +111,8 @@ def read_toml(path: Path) -> dict[str, Any]:
         raise RunFileError(f"{path} cannot be read: {error.strerror or error}") from None
     except ValueError as error:
         raise RunFileError(f"{path} is not a valid TOML file: {error}") from None
+
+
+def new_run_name(prefix: str = "run") -> str:
+    """Return a unique name that sorts by time."""
+    return f"{prefix}-{datetime.now():%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"

@@ -7,9 +7,7 @@ and simulations both begin here. ``begin_run`` adds the checks for an operator's
 from __future__ import annotations
 
 import hashlib
-import secrets
 from contextlib import suppress
-from datetime import datetime
 from typing import NamedTuple
 
 from pydantic import ValidationError
@@ -232,11 +230,6 @@ class RunRefusedError(FedbusError):
     """
 
     code = "run_refused"
-
-
-def new_run_name(prefix: str = "run") -> str:
-    """Return a unique name that sorts by time."""
-    return f"{prefix}-{datetime.now():%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
 
 
 async def begin_run(

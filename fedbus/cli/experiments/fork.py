@@ -34,11 +34,12 @@ from fedbus.cli.watching.stall_diagnosis import report_if_not_started
 from fedbus.data.wording import number_of
 from fedbus.preparing.notices.start_notices import start_notices
 from fedbus.replays.bundled_objects import examples_and_model
+from fedbus.requests.request import new_run_name
 from fedbus.requests.resolving import PreparedRun
 from fedbus.runs.models import RoundChoice
 from fedbus.simulation.copied_sources import CopiedSources, copy_sources
 from fedbus.simulation.simulate import SimulationOptions
-from fedbus.starting.begin import begin_run, new_run_name
+from fedbus.starting.begin import begin_run
 from fedbus.starting.forking import Fork, fork_of, put_fork_sources
 
 

@@ -45,6 +45,7 @@ from fedbus.preparing.notices.start_notices import start_notices
 from fedbus.replays.summary_recording import RecordedObjects, record_run
 from fedbus.reports.run_outputs import check_run_outputs
 from fedbus.reports.saved_report import save_report
+from fedbus.requests.request import new_run_name
 from fedbus.requests.resolving import PreparedRun
 from fedbus.requests.sources import DataForModel, RunSources, SiteSources
 from fedbus.runs.lookup import RECORDING
@@ -56,7 +57,6 @@ from fedbus.simulation.engine_choice import named_device, torch_device
 from fedbus.simulation.fleets.drawn import FLEETS
 from fedbus.simulation.simulate import SimulatedBus, SimulationOptions, reason_for_predictions, simulate
 from fedbus.simulation.user_accuracy import measure_users
-from fedbus.starting.begin import new_run_name
 from fedbus.starting.from_run import check_on_server
 from fedbus.statistics.fit_tables import COEFFICIENTS
 

@@ -34,14 +34,14 @@ from fedbus.data.wording import number_of
 from fedbus.preparing.notices.start_notices import start_notices
 from fedbus.preparing.raw_sources import is_raw
 from fedbus.preparing.sites.adapting import adapted_to_sites
-from fedbus.requests.request import RunRequest
+from fedbus.requests.request import RunRequest, new_run_name
 from fedbus.requests.resolving import PreparedRun
 from fedbus.runs.lookup import end_of, find_run
 from fedbus.runs.models import RoundChoice
 from fedbus.runs.site_restart import how_to_go_on
 from fedbus.runs.steering import begin_round, round_to_request
 from fedbus.runs.undo import go_back, take_out
-from fedbus.starting.begin import begin_run, check_free, new_run_name
+from fedbus.starting.begin import begin_run, check_free
 from fedbus.starting.from_run import Successor
 
 _QUORUM = all_settings()["quorum.fraction"]

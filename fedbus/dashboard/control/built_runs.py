@@ -25,8 +25,9 @@ from fedbus.dashboard.control.runs import RunControl
 from fedbus.dashboard.forms.sites import SiteForm
 from fedbus.dashboard.forms.visitors import VisitorForm
 from fedbus.dashboard.uploads.jobs import DataJobs, JobRequest, run_process
+from fedbus.requests.request import new_run_name
 from fedbus.runs.lookup import RunUnknownError
-from fedbus.starting.begin import check_free, new_run_name
+from fedbus.starting.begin import check_free
 
 START_PROGRAM = "fedbus.dashboard.control.start_worker"
 MAX_OPEN_JOBS = 8

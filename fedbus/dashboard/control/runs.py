@@ -39,10 +39,11 @@ from fedbus.dashboard.forms.new_run import (
 )
 from fedbus.dashboard.uploads.folder import DataFolder
 from fedbus.preparing.notices.start_notices import start_notices
+from fedbus.requests.request import new_run_name
 from fedbus.runs.lookup import CONNECT_S, find_run, is_deleted
 from fedbus.runs.models import find_models
 from fedbus.runs.steering import begin_round, cancel_run
-from fedbus.starting.begin import RunNameTakenError, RunRefusedError, begin_run, check_free, new_run_name
+from fedbus.starting.begin import RunNameTakenError, RunRefusedError, begin_run, check_free
 from fedbus.starting.from_run import check_held_back, check_on_server
 from fedbus.starting.start_checks import check_start
 from fedbus.status.liveness import Liveness
