@@ -160,7 +160,7 @@ async def follow(started: Started, listener: DemoListener) -> Ended:
 
 @dataclass(frozen=True)
 class Results:
-    """How a run has ended, what it has left in the folder ``out``, and which labels it took from earlier commands."""
+    """A run's final status, its files in the folder ``out``, and the labels that it took from earlier commands."""
 
     status: str
     out: Path

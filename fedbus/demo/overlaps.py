@@ -1,7 +1,7 @@
 """Keep all cores busy while a demo prepares and starts. This work only fills caches, in which the agents find it.
 
-- With *one pass*, teacher and student share an encoder, whose passes are nearly all the work of the run. They begin
-  while the system starts, so that labeller, clients and evaluator never open the encoder.
+- With *one pass*, teacher and student share an encoder, whose passes are nearly all the work of the run. They
+  begin while the system starts, so that labeller, clients and evaluator never open the encoder.
 - While a remote labeller answers, the model's frozen layers run on the held-out examples.
 - ``labeller_ahead`` labels photos during the build of a model.
 """
