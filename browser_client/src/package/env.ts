@@ -1,6 +1,7 @@
 /** Starts the package's workers, wherever its files are served from: the website, a bundler's folder or a gateway. */
 import { CHUNK_MS, within } from '../objects/stalls';
 import { threadCounts } from '../tab/thread_counts';
+import { NOT_LOADED } from '../training/fault';
 import { startWorker } from '../training/start_worker';
 import type { EngineSettings } from '../training/trainer';
 import type { Device, Env } from './api';
@@ -69,7 +70,7 @@ export function makeWorker(name: 'model' | 'trainer' | 'ticker'): Worker {
     // The import is dynamic, because Chromium would not report a Content Security Policy that blocks a static one.
     // Messages can arrive before the module has set its own `onmessage`, so the blob dispatches them again afterwards.
     const code =
-      `let p=import(${JSON.stringify(url)});p.catch(()=>reportError('it did not load'));` +
+      `let p=import(${JSON.stringify(url)});p.catch(()=>reportError('it ${NOT_LOADED}'));` +
       `onmessage=({data})=>p.then(` +
       `()=>dispatchEvent(new MessageEvent('message',{data})),()=>{})`;
     importers.set(url, URL.createObjectURL(new Blob([code], { type: 'text/javascript' })));

@@ -5,6 +5,12 @@ export interface Fault {
   readonly message: string;
 }
 
+/** Every reason about a file that did not arrive has these words, which give its fault the code `files`. */
+export const NOT_LOADED = 'did not load';
+
+/** Return a worker's reason for a fault. */
+export const asReason = ({ code, message }: Fault): string => `${code}: ${message}`;
+
 /**
  * Return the fault behind a worker's reason, which is "code: message" or a message alone.
  *
@@ -13,5 +19,5 @@ export interface Fault {
 export function faultOf(reason: string): Fault {
   const [, code = 'training', message = ''] = /^(?:([a-z_]+): )?(.*)$/s.exec(reason)!;
   // An engine without its files is reported as unavailable, which would blame the device.
-  return { code: message.includes('did not load') ? 'files' : code, message };
+  return { code: message.includes(NOT_LOADED) ? 'files' : code, message };
 }

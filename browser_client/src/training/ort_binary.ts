@@ -3,6 +3,7 @@ import { withRetries } from '../objects/requests';
 import { isStall, receive, scriptLoaded } from '../objects/stalls';
 import type { Manifest } from '../schemas/generated/manifest';
 import { type Engine, EngineError, type EngineFiles, type EngineMaker, type EngineOptions, messageOf } from './engine';
+import { NOT_LOADED } from './fault';
 import { measureGflops, type Runtime, threadCount } from './speed';
 import { isWholeWasm } from './wasm_file';
 import { whySimdIsWrong } from './webkit';
@@ -26,7 +27,7 @@ export class EngineFileError extends EngineError {
   readonly code = 'files';
 
   constructor(url: string, cause: unknown) {
-    super(`${url} did not load (${messageOf(cause)})`, { cause });
+    super(`${url} ${NOT_LOADED} (${messageOf(cause)})`, { cause });
   }
 }
 

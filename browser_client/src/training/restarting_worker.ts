@@ -3,6 +3,7 @@
  * not final.
  */
 import { MAX_RETRIES, retryDelayMs } from '../objects/requests';
+import { NOT_LOADED } from './fault';
 import { STALLED } from './start_worker';
 
 /** The members of Worker that are used, so that tests can supply a fake. */
@@ -51,7 +52,7 @@ export class RestartingWorker {
       // A worker that has loaded is not restarted, because its state would be lost.
       if (this.#unconfirmed === null || hasWaitedEnough) {
         // The browser gives no message for a script that could not be fetched.
-        this.onCrash(error.message || 'it did not load');
+        this.onCrash(error.message || `it ${NOT_LOADED}`);
         return;
       }
       error.preventDefault();

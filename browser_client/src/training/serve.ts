@@ -7,6 +7,7 @@ import type { Ref } from '../schemas/generated/protocol';
 import { whileBusy } from './busy_engine';
 import { CRASHED, EngineChoiceError, type Engines, ruledOut } from './choice';
 import type { PoolOptions } from './engine_pool';
+import { asReason } from './fault';
 import { isStalledFile } from './ort_binary';
 import { TaskRunner } from './runner';
 import { LOADED } from './start_worker';
@@ -77,7 +78,7 @@ async function measure(runner: TaskRunner): Promise<void> {
 function reportUnable(error: unknown): void {
   const isExpected = error instanceof EngineChoiceError || isStalledFile(error);
   if (!isExpected) throw error;
-  emit({ type: 'unable', reason: `${error.code}: ${error.message}` });
+  emit({ type: 'unable', reason: asReason(error) });
 }
 
 /**

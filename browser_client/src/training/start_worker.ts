@@ -5,11 +5,12 @@
 import { scriptLoaded } from '../objects/stalls';
 import type { BusyEngine } from './busy_engine';
 import { noteEngine } from './crashes';
+import { NOT_LOADED } from './fault';
 
 /** The message with which a worker's script says that it has arrived. The worker's creator does not receive it. */
 export const LOADED = 'loaded';
 /** The message of the event `error` after a stall. */
-export const STALLED = 'its script stalled, so it did not load';
+export const STALLED = `its script stalled, so it ${NOT_LOADED}`;
 
 /** Start the module at `url`. `entry` can be another script that imports it. */
 export function startWorker(url: string, name: string, entry = url): Worker {

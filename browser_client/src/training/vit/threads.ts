@@ -7,6 +7,7 @@
  */
 import type { Manifest } from '../../schemas/generated/manifest';
 import { EngineError } from '../engine';
+import { NOT_LOADED } from '../fault';
 import type { Prefix } from '../step_engine';
 import { Encoder, type Pass, type Stage } from './encoder';
 import { loadKernels, newMemory } from './kernels';
@@ -68,7 +69,7 @@ function ask(worker: Worker, message: Setup | Pass): Promise<void> {
     worker.onmessage = () => resolve();
     worker.onerror = (event) => {
       event.preventDefault();
-      reject(new EngineError(`a thread failed: ${event.message || 'it did not load'}`));
+      reject(new EngineError(`a thread failed: ${event.message || `it ${NOT_LOADED}`}`));
     };
     worker.postMessage(message);
   });
