@@ -232,10 +232,10 @@ def _labelling_line(view: RunView) -> str | None:
     if labels is None or len(view.labelled) != view.users:
         return None
     labelled = number_of(labels.labelled_examples, noun_of(view), commas=False)
-    reasons = ", ".join(f"{count} {reason.replace('_', ' ')}" for reason, count in labels.dropped.most_common())
+    words = {reason: reason.replace("_", " ") for reason in labels.dropped}
     if view.started is not None and view.started.config.labelling.provider == "model":
-        # This rewords the reason with the code "unknown" in the joined text.
-        reasons = reasons.replace("unknown", "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY")
+        words["unknown"] = "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY"
+    reasons = ", ".join(f"{count} {words[reason]}" for reason, count in labels.dropped.most_common())
     line = f"labelled {labelled} of {number_of(view.users, 'users', commas=False)}, {labels.dropped.total()} dropped"
     return f"{line} ({reasons})" if reasons else line
 

@@ -10,7 +10,6 @@ from fedbus.statistics.studies.model import StudyModel
 from fedbus.statistics.studies.plan import CurvesEntry
 from fedbus.statistics.studies.reasons import Circumstances
 
-_NO_ROW_LEFT = "No row left its site."
 _SINGLE_PATIENTS = (
     "sums can describe single patients: through a rare category, a single event in a step of a curve, or the "
     "difference between two nearly equal sets of rows"
@@ -33,11 +32,12 @@ def method_sentences(study: StudyModel, run: Circumstances) -> Iterator[str]:
 
 def without_false_claim(method: Sequence[str], minimum: int) -> list[str]:
     """Return stored sentences. Those of c3590a83f say that no row left its site, even if sites had no minimum."""
+    # These are the words of that version, so they must not follow the sentences below.
     exceptions = "waived", "applied to the total", "size of 1 to"
     text = " ".join(method)
     has_exception = any(words in text for words in exceptions)
     had_minimum = minimum > 1 and not has_exception
-    return [sentence if had_minimum else sentence.removesuffix(f" {_NO_ROW_LEFT}") for sentence in method]
+    return [sentence if had_minimum else sentence.removesuffix(" No row left its site.") for sentence in method]
 
 
 def _on_run(study: StudyModel, run: Circumstances) -> Iterator[str]:
@@ -91,7 +91,7 @@ def _on_rows(study: StudyModel, run: Circumstances) -> Iterator[str]:
     elif least < MIN_COUNT:
         yield f"Sums over as few as {least} patients can come close to their rows."
     elif not run.is_rehearsal and not _has_curves(study):
-        yield _NO_ROW_LEFT
+        yield "No row left its site."
     elif not run.is_rehearsal:
         yield "No row left its site, but a curve's counts can show the step in which a single patient was censored."
 

@@ -11,7 +11,7 @@ import numpy as np
 
 from fedbus.agents.core.learning.algebra import applied, inverse
 from fedbus.agents.core.learning.integer_sums import Floats
-from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, MAX_FIT_CLASSES, WARNING
+from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, MAX_FIT_CLASSES, ON_RULES, WARNING
 from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.statistics.fits.basis import Levels
 from fedbus.statistics.fits.description import Description, VariableSums
@@ -141,7 +141,7 @@ def early_end(model: TableModel) -> str:
     """Return the note for a fit that has a result, although it has not reached its optimum."""
     cause = f"The fit has stopped after {model.steps} steps, short of its optimum."
     if model.refusals:
-        cause = "The sites' rules have changed the result: the fit has stopped before a step that rests on a few rows."
+        cause = f"{ON_RULES} have changed the result: the fit has stopped before a step that rests on a few rows."
     return (
         f"{WARNING}{cause} The model predicts most rows with near certainty, above all from "
         f"{strongest_column(model, model.vector)}. Its effects are too small, and their intervals are rough."

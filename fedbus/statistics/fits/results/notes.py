@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.schemas.fits import WARNING
+from fedbus.agents.core.schemas.fits import ON_RULES, WARNING
 from fedbus.data.wording import number_of, quoted, some_of
 from fedbus.statistics.fits.clusters import ENOUGH_CLUSTERS
 from fedbus.statistics.fits.description import Description, VariableSums
@@ -31,7 +31,7 @@ def notes_on(model: TableModel, description: Description, persons: int) -> Itera
     assert model.basis is not None
     totals = description.totals
     if changes := list(_changes_by_rules(description)):
-        yield f"{WARNING}The sites' rules may have changed the result: {'; '.join(changes)}."
+        yield f"{WARNING}{ON_RULES} may have changed the result: {'; '.join(changes)}."
     if model.absent:
         yield f"{WARNING}The fit went on without {some_of(model.absent, _SHOWN_NAMES)}."
     if totals.incomplete:
