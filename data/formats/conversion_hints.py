@@ -15,6 +15,7 @@ from typing import Literal, NamedTuple
 
 from fedbus.bus.process.systems import shell_word
 from fedbus.data.errors import TableError
+from fedbus.data.phrases import WRITE_FILE
 from fedbus.data.wording import OTHER_DATA
 
 Format = Literal["NPZ", "NPY", "MATLAB", "HDF5", "PyTorch", "pickle", "joblib"]
@@ -82,7 +83,7 @@ def conversion_hint(
     # The command works only under this condition, which fedbus cannot check without loading the file.
     condition = "it is a single data frame" if is_frame else "all examples have one shape"
     return (
-        f"pass the content to fedbus.prepare (see {OTHER_DATA}), or if {condition}, write {out} with this command, "
+        f"pass the content to fedbus.prepare (see {OTHER_DATA}), or if {condition}, {WRITE_FILE.format(file=out)}, "
         f"and prepare that {'folder' if folder else 'file'}: python -c {shell_word(program)}"
     )
 

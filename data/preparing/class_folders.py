@@ -15,6 +15,7 @@ from fedbus.data.file_access import files_below
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.images.image_sources import ImageSource, image_file
+from fedbus.data.phrases import PREPARE_IT, SKIPPED_HIDDEN
 from fedbus.data.preparing.boxes import check_boxes, find_boxes
 from fedbus.data.preparing.folder_layout import find_parts, folder_roles, roles_for_classes
 from fedbus.data.preparing.options import SourceOptions
@@ -24,7 +25,6 @@ from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Notation
 from fedbus.data.wording import Note, printable, some_of
 
-SKIPPED_HIDDEN = "hidden and system files and folders that were skipped"
 _TABLE_PROBLEM = "a table, not an image"
 
 
@@ -77,7 +77,7 @@ def read_image_parts(
     if not has_classes and not boxes:
         table = table_of((image.name for image in images), folder)
         if table:
-            note(f"{table} names these images; to use its labels, prepare it: {_prepare_command(table, leave_out)}")
+            note(f"{table} names these images; to use its labels, {PREPARE_IT} {_prepare_command(table, leave_out)}")
 
     # An image's name is its relative path.
     folders = [tuple(image.name.split("/")[:-1]) for image in images]

@@ -24,6 +24,7 @@ from fedbus.data.formats.statistical.kinds import CATALOG_ENDING, statistical_ki
 from fedbus.data.formats.table_files import has_table, read_table
 from fedbus.data.formats.text_files import read_texts
 from fedbus.data.images.recognising import image_suffixes
+from fedbus.data.phrases import PREPARE_ONE
 from fedbus.data.preparing.cifar import is_batch, read_cifar
 from fedbus.data.preparing.class_folders import read_image_parts
 from fedbus.data.preparing.joined_tables import read_tables
@@ -133,7 +134,7 @@ def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions)
         names = sorted(map(str, outermost))
         raise PreparationError(
             f"{folder} has several datasets: {some_of(names)}",
-            hint=f"prepare one of them, such as {shell_word(names[0])}",
+            hint=f"{PREPARE_ONE} {shell_word(names[0])}",
         )
     (dataset,) = outermost
     if any(map(is_batch, dataset.iterdir())):

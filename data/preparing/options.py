@@ -18,6 +18,7 @@ from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.errors import PreparationError
+from fedbus.data.phrases import SEE_HELP
 from fedbus.data.split_defaults import MIN_USERS
 from fedbus.data.splits import ROW, Split
 from fedbus.data.tables.label_spellings import LabelMarks
@@ -215,10 +216,10 @@ class SourceOptions:
         if is_read_as_text and self.column_names:
             return "if it has a table, add --read-as table"
         if rejected == "label":
-            return f"see fedbus data prepare --help; for a table with the labels of files, see {OTHER_DATA}"
+            return f"{SEE_HELP}; for a table with the labels of files, see {OTHER_DATA}"
         if rejected == "predict":
             return f"the labels of texts and images are classes; for scores, see {OTHER_DATA}"
-        return "see fedbus data prepare --help"
+        return SEE_HELP
 
 
 @dataclass(frozen=True)

@@ -16,6 +16,7 @@ import numpy as np
 
 from fedbus.bus.process.systems import shell_word
 from fedbus.data.errors import QuestionError
+from fedbus.data.phrases import IGNORES_USERS
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_images import file_column, image_column
 from fedbus.data.preparing.unlearned import check_columns
@@ -164,7 +165,7 @@ def _user_column(table: Table, options: SourceOptions, note: Note) -> str | None
     name = next((name for name in table.columns if name.lower() == USER_COLUMN), None)
     if name is None or options.user or table.user or name in options.column_names:
         return None
-    note(f"the column {name} has the users; --without {name} ignores them")
+    note(f"the column {name} has the users; --without {name} {IGNORES_USERS}")
     return name
 
 

@@ -25,7 +25,7 @@ from fedbus.data.formats.part_names import TEST
 from fedbus.data.images.image_folders import has_images
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.images.recognising import has_image_suffix
-from fedbus.data.preparing.class_folders import SKIPPED_HIDDEN
+from fedbus.data.phrases import SKIPPED_HIDDEN
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts

@@ -23,7 +23,7 @@ from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
 from fedbus.data.images.decoding import read_shape
 from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.images.recognising import image_suffixes
-from fedbus.data.preparing.class_folders import SKIPPED_HIDDEN
+from fedbus.data.phrases import SKIPPED_HIDDEN
 from fedbus.data.preparing.folder_layout import parts_of_files
 from fedbus.data.true_classes import classes_of_paths, spelling_hint
 from fedbus.data.wording import number_of, printable, some_of

@@ -9,6 +9,7 @@ import re
 import shlex
 
 from fedbus.agents.core.schemas.spelling import as_labels
+from fedbus.data.phrases import IGNORES_USERS, OTHER_COLUMNS, SEE_HELP
 from fedbus.data.preparing.options import Preparation, options_of
 
 FIELD_LABELS = {
@@ -74,7 +75,7 @@ def for_form(text: str, *, has_columns: bool = False) -> str:
     """
     text = re.sub(rf"({_ARGUMENT}) {_HELD_OUT}", r"\1", text)
     text = re.sub(rf"with {_HELD_OUT}", "with “Apply”", text)
-    text = text.replace("see fedbus data prepare --help", "press “Undo all choices”")
+    text = text.replace(SEE_HELP, "press “Undo all choices”")
     if has_columns:
         text = _for_checkboxes(text)
     for_fields = "; ".join(filter(None, map(_with_fields, text.split("; "))))
@@ -86,9 +87,9 @@ def for_form(text: str, *, has_columns: bool = False) -> str:
 def _for_checkboxes(text: str) -> str:
     text = re.sub(r"with --without$", _CARD, text)
     text = re.sub(rf"add ({_WITHOUT}(?: {_WITHOUT})*)$", _untick, text)
-    text = re.sub(r"--column chooses other columns.*", f"tick them {_CARD} to use them", text)
+    text = text.replace(OTHER_COLUMNS, f"tick them {_CARD} to use them")
     # The column of the users has a field of its own.
-    return re.sub(rf"; {_WITHOUT} ignores them$", "", text)
+    return re.sub(rf"; {_WITHOUT} {re.escape(IGNORES_USERS)}$", "", text)
 
 
 def _untick(options: re.Match[str]) -> str:

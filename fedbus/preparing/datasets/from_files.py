@@ -7,7 +7,6 @@ reading, in ``images.py``.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
@@ -27,6 +26,7 @@ from fedbus.data.findings import Finding
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.image_sources import ImageSource, origin_of
+from fedbus.data.phrases import INPUT_COLUMNS, before_advised_file
 from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.earlier import EarlierDataset, read_earlier
 from fedbus.data.preparing.options import Preparation
@@ -54,10 +54,6 @@ _SHOWN_INPUTS = 20
 """Most inputs that a note names. Each category of a column is an input."""
 _SHOWN_COLUMNS = 50
 """Most columns that the note names instead, if there are more inputs."""
-_ADVICE_WITH_PATH = re.compile("write .* with this command|prepare it: |prepare one of them, ")
-"""The words with which a note or a hint of the readers begins to name a file for the next command.
-
-Such advice is recognised only by its wording, so this pattern has to change with those messages."""
 
 
 Divide = Callable[[Sequence[ImageSource], Sequence[ImageSource]], Sequence[list[ImageSource]]]
@@ -116,10 +112,10 @@ def _with_found_persons(request: Preparation, findings: Sequence[Finding]) -> Pr
 
 def _without_unpacked_path(text: str) -> str:
     """Replace advice that names a file from an archive, because the unpacked files are gone when the user reads it."""
-    match = _ADVICE_WITH_PATH.search(text)
-    if match is None:
+    before = before_advised_file(text)
+    if before is None:
         return text
-    return f"{text[: match.start()]}unpack the archive and prepare its content, which prints the next step"
+    return f"{before}unpack the archive and prepare its content, which prints the next step"
 
 
 def _unpack(archive: Path, stack: ExitStack, progress: Progress) -> Path:
@@ -276,7 +272,7 @@ def _prepare_examples(
         parts = standardise(parts, None if earlier is None else earlier.scaling)
 
     if parts[0].columns:
-        note(f"input columns: {_input_names(parts[0])}")
+        note(f"{INPUT_COLUMNS} {_input_names(parts[0])}")
     if request.standardise is None and model is not None and parts[0].table is not None:
         _warn_of_large_values(parts[0], note)
     # With a schema, the check's advice refers to schema.json, because options can no longer choose the columns.

@@ -20,6 +20,7 @@ from pydantic import BaseModel, ConfigDict
 from fedbus.data.dataset import Dataset, DatasetManifest, SkippedEntry
 from fedbus.data.findings import Finding
 from fedbus.data.image_format import Size, as_size
+from fedbus.data.phrases import is_on_columns
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import (
     OTHER,
@@ -55,8 +56,6 @@ _SHOWN_NUMBERS = 3
 """Numbers that are shown of a cell that has several."""
 _ONE_HOT_THRESHOLD = 0.5
 """Tells 1 from 0 in the input for a category or for yes. Undoing the scaling leaves rounding errors in both."""
-_REPEATED = ("the label is ", "left out: ", "input columns: ")
-"""Beginnings of notes that repeat what a summary has in its fields."""
 SMALL_MODEL = "small"
 """Name of the small model that is built for the photos of an upload."""
 
@@ -175,7 +174,8 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
     # These are the fields of the summary that only some kinds of data have.
     facts: dict[str, Any] = {}
     if table is not None:
-        notes = [note for note in notes if not note.startswith(_REPEATED)]
+        # These notes would repeat the fields below.
+        notes = [note for note in notes if not is_on_columns(note)]
         facts = {
             "label": table.label.name,
             "columns": tuple(map(_summarise_column, table.columns[:SHOWN_COLUMNS])),

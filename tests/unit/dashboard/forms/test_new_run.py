@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig
+from fedbus.agents.core.schemas.spelling import as_labels
 from fedbus.dashboard.forms.new_run import as_command, fields, read_form
 from tests.support.builders import run_started
 
@@ -40,6 +41,15 @@ def test_a_run_like_an_asynchronous_one_can_be_synchronous() -> None:
 def test_a_buffer_that_never_fills_is_a_problem_of_the_form() -> None:
     (problem,) = read_form({BUFFER: "500"}).problems.values()
     assert problem.startswith("a buffer of 500 updates never fills: 100 users train at a time")
+
+
+def test_a_problem_that_begins_with_a_setting_is_shown_at_its_field() -> None:
+    assert read_form({"users": "10", "quorum.fraction": "20"}).problems.keys() == {"quorum.fraction"}
+
+
+def test_a_general_problem_quotes_the_label_and_value_by_which_the_page_finds_its_field() -> None:
+    (label,) = (field.label for field in fields() if field.name == "stop_at")
+    assert f"“{label}” 80" in as_labels(read_form({"stop_at": "80"}).problems[""])
 
 
 def test_the_labeller_model_needs_the_name_of_a_model() -> None:
