@@ -38,7 +38,7 @@ class Fitted(NamedTuple):
 
 
 def sites_in(folder: Path) -> dict[str, Path]:
-    """Return the CSV file of each site. Exit if there is none."""
+    """Return the CSV file of each site, or exit if the folder has no such files."""
     files = sorted(folder.glob("*.csv"))
     if not files:
         raise SystemExit(f"{folder} must contain a CSV file for each site.")
