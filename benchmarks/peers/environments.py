@@ -15,6 +15,8 @@ ROOT = PEERS.parents[1]
 BUILD = ROOT / "build" / "peers"
 # Timeout of one run of one framework, in seconds.
 DEADLINE_S = 1800.0
+# pfl 0.6 admits at most Python 3.12. But its program imports parts of fedbus, which needs a newer one.
+PIP_OPTIONS = {"pfl": ["--ignore-requires-python"]}
 
 
 def python_of(name: str) -> str:
@@ -33,7 +35,7 @@ def python_of(name: str) -> str:
         print(f"installing {name} into {folder}, which takes some minutes the first time", flush=True)
         subprocess.run([sys.executable, "-m", "venv", "--clear", str(folder)], check=True)
         pip = [str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-        subprocess.run([*pip, "-r", str(requirements)], check=True)
+        subprocess.run([*pip, *PIP_OPTIONS.get(name, []), "-r", str(requirements)], check=True)
         installed.write_text(requirements.read_text())
     return str(python)
 

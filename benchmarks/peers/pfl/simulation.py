@@ -7,6 +7,7 @@ that connect both processes. So torchrun, which would be a further process, is n
 
 from __future__ import annotations
 
+import asyncio
 import os
 import socket
 import subprocess
@@ -91,6 +92,8 @@ def simulate(task_folder: Path, out: Path) -> None:
     backend = SimulatedBackend(training_data=data, val_data=data, postprocessors=[WeightByUser()])
     if progress:
         progress.evaluated(task.initial)
+    # pfl expects asyncio to create a loop, which Python 3.14 no longer does.
+    asyncio.set_event_loop(asyncio.new_event_loop())
     Averaging().run(
         NNAlgorithmParams(task.recipe.rounds, evaluation_frequency=1, train_cohort_size=cohort, val_cohort_size=0),
         backend,
