@@ -6,8 +6,8 @@ to a broker.
 Start with ``dataset.py``, the stored form. The other files follow the way from a source to a run:
 
 - Preparing: ``preparing/`` converts a source into examples. It uses the readers in ``formats/``, and ``tables/`` and
-  ``images/``. ``examples.py`` holds the result, ``splits.py`` holds out a part of it, ``halves.py`` divides that part,
-  and ``checks/`` looks for faults.
+  ``images/``. ``examples.py`` holds the result, and ``checks/`` looks for faults. ``splits.py`` holds out a part of it.
+  ``halves.py`` divides that part into a half that chooses the best round, and one that measures it.
 - Classes and tokens: ``class_names.py``, ``class_descriptions.py``, ``catch_all.py`` and ``tokens.py``.
 - Simulated users: ``partition.py`` divides a dataset among them, and ``user_dataset.py`` encodes their shards.
 - Sites: ``sites/`` reads and summarises data that the server never gets.

@@ -2,6 +2,8 @@
 
 Copies stay on one side, and so do the examples of a person. A model that has trained on a person recognises other
 examples of this person, so its score on these does not show how it does for new persons.
+
+Photos that a labeller labels have their own rules, in ``fedbus.preparing.labels.photo_sides``.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 A *fit* is a single linear or additive model (``fits/``). A *study* computes all analyses of a plan: ``plans/`` reads
 the analyst's file, ``studies/`` computes it, and ``paper/`` presents the result.
 
-Open ``run_kinds.py`` first, which attaches this package to the kernel. ``fit_sum.py`` passes the total of each round to
+Open ``run_kinds.py`` first, which attaches this package to the agents. ``fit_sum.py`` passes the total of each round to
 the solver of a fit or a study.
 
 The rest of their code lies in two packages: ``fedbus.preparing.statistics`` checks and prepares a run before it starts,
