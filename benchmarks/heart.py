@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import json
 import os
 import re
 import ssl
@@ -86,6 +87,17 @@ async def fedbus(words: str) -> str:
     if done.returncode:
         raise RuntimeError(f"fedbus {words}: {done.stderr}")
     return done.stdout
+
+
+async def write_schema() -> None:
+    """Write ``schema.json``. As in FLamby, a cholesterol or blood pressure of 0 counts as a value."""
+    await fedbus("site schema --label disease")
+    file = Path("schema.json")
+    schema = json.loads(file.read_text())
+    columns = {column["name"]: column for column in schema["columns"]}
+    columns["chol"]["accept"] = ["codes", "differences"]
+    columns["trestbps"]["accept"] = ["codes"]
+    file.write_text(json.dumps(schema))
 
 
 def start(stack: contextlib.AsyncExitStack, name: str, ready: str, *command: str) -> None:
@@ -167,7 +179,7 @@ async def measure(seeds: int, settings: list[str]) -> dict[str, list[float]]:
         token = (await fedbus("token create --role watch")).split()[0]
         stack.callback((await serve_https(8080)).close)
         url = await join(stack, [*HOSPITALS])
-        print(await fedbus("site schema --label disease"))
+        await write_schema()
         await join(stack, [*BASELINES])
         Path("model.py").write_text(MODEL.format(read_schema(Path("schema.json"))[0].values))
         http = await stack.enter_async_context(

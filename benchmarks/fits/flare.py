@@ -24,7 +24,7 @@ import pandas as pd
 
 from benchmarks.common import report
 from benchmarks.fits.studies import pooled
-from benchmarks.heart import COLUMNS, FEDBUS, HOSPITALS, data_folder, fedbus, start
+from benchmarks.heart import COLUMNS, FEDBUS, HOSPITALS, data_folder, fedbus, start, write_schema
 from benchmarks.peers.environments import environment, python_of
 
 REPEATS = 3
@@ -47,7 +47,7 @@ async def connect_sites(stack: contextlib.AsyncExitStack) -> httpx2.AsyncClient:
     for name, (url, token) in zip(HOSPITALS, invitations, strict=True):
         words = f"site join {url} --token {token} --data ../{name}.csv --no-ask --min-count 1 -o {name}"
         start(stack, name, "is connected", *FEDBUS, *words.split())
-    await fedbus("site schema --label disease")
+    await write_schema()
     headers = {"Authorization": f"Bearer {(await fedbus('token create --role watch')).split()[0]}"}
     return await stack.enter_async_context(httpx2.AsyncClient(base_url=url, headers=headers, timeout=120))
 
