@@ -176,7 +176,7 @@ async def measure(seeds: int, settings: list[str]) -> dict[str, list[float]]:
     results = defaultdict[str, list[float]](list)
     async with contextlib.AsyncExitStack() as stack:
         start(stack, "up", "Start a run", *FEDBUS, "up", "--port", "8080", "--nats-port", "0")
-        token = (await fedbus("token create --role watch")).split()[0]
+        token = (await fedbus("token create --role admin")).split()[0]
         stack.callback((await serve_https(8080)).close)
         url = await join(stack, [*HOSPITALS])
         await write_schema()

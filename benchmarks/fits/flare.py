@@ -48,7 +48,7 @@ async def connect_sites(stack: contextlib.AsyncExitStack) -> httpx2.AsyncClient:
         words = f"site join {url} --token {token} --data ../{name}.csv --no-ask --min-count 1 -o {name}"
         start(stack, name, "is connected", *FEDBUS, *words.split())
     await write_schema()
-    headers = {"Authorization": f"Bearer {(await fedbus('token create --role watch')).split()[0]}"}
+    headers = {"Authorization": f"Bearer {(await fedbus('token create --role admin')).split()[0]}"}
     return await stack.enter_async_context(httpx2.AsyncClient(base_url=url, headers=headers, timeout=120))
 
 
