@@ -18,7 +18,7 @@ from benchmarks.common import report
 from fedbus.data.checks.check import check_examples
 from fedbus.data.dataset import HELD_OUT, USERS, Dataset, remove_dataset
 from fedbus.data.preparing.options import Preparation
-from fedbus.preparing.datasets import from_files as data_preparation
+from fedbus.preparing.datasets import from_files
 
 REPEATS = 5
 
@@ -27,7 +27,7 @@ def arrays(size: int, folder: Path, *, dtype: str) -> Callable[[], object]:
     """Write examples of 28 x 28 values, which are images if they are bytes. Return the function that prepares them."""
     draw = np.random.default_rng(0)
     np.savez(folder / "a.npz", x=draw.integers(0, 256, (size, 28, 28)).astype(dtype), y=draw.integers(0, 10, size))
-    return partial(data_preparation.prepare_data, Preparation(folder / "a.npz", folder / "out", held_out=0.2))
+    return partial(from_files.prepare_data, Preparation(folder / "a.npz", folder / "out", held_out=0.2))
 
 
 def texts(size: int, folder: Path) -> Callable[[], object]:
@@ -35,7 +35,7 @@ def texts(size: int, folder: Path) -> Callable[[], object]:
     words = np.random.default_rng(0).choice(["good", "bad", "film", "the", "was", "rather"], (size, 20))
     rows = (f"r{index},{' '.join(text)},{index % 2}" for index, text in enumerate(words))
     (folder / "t.csv").write_text("\n".join(["id,text,label", *rows]))
-    return partial(data_preparation.prepare_data, Preparation(folder / "t.csv", folder / "out", held_out=0.2))
+    return partial(from_files.prepare_data, Preparation(folder / "t.csv", folder / "out", held_out=0.2))
 
 
 def measure(prepare: Callable[[], object], out: Path) -> tuple[float, float]:
@@ -54,7 +54,7 @@ def measure(prepare: Callable[[], object], out: Path) -> tuple[float, float]:
     for part in (USERS, HELD_OUT):
         remove_dataset(out / part)
     with (
-        patch.object(data_preparation, "check_examples", timed(check_examples)),
+        patch.object(from_files, "check_examples", timed(check_examples)),
         patch.object(Dataset, "thumbnails", timed(Dataset.thumbnails)),
     ):
         timed(prepare)()

@@ -20,9 +20,9 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.cli.main import app
 from fedbus.cli.watching import stall_diagnosis
-from fedbus.runs import steering as run_commands
 from fedbus.runs.lookup import RunUnknownError
 from fedbus.runs.steering import RoundRefusedError
+from fedbus.starting import begin
 from fedbus.starting.begin import RunNameTakenError, RunRefusedError, check_free
 from tests.conftest import wait_for
 from tests.support.builders import ANY_REF, BASE_REF, config, planned, run_started
@@ -227,7 +227,7 @@ async def test_a_run_that_the_labeller_has_no_key_for_ends_at_once_and_its_start
 ) -> None:
     monkeypatch.setenv("OPENAI_API_KEY", key)
     # A busy machine's labeller takes longer to say it.
-    monkeypatch.setattr(run_commands, "REFUSAL_S", 60.0)
+    monkeypatch.setattr(begin, "REFUSAL_S", 60.0)
     command = ["run", "start", "--start-round", "--name", RUN, "--users", "2", "--rounds", "1", "--labeller", "openai"]
     async with background(labeller.serve(bus, asyncio.Event())):
         result = await asyncio.to_thread(CliRunner().invoke, app, command)
@@ -240,7 +240,7 @@ async def test_a_run_that_the_labeller_has_no_key_for_ends_at_once_and_its_start
 
 
 async def test_a_labeller_that_says_nothing_refuses_nothing(bus: Bus, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(run_commands, "REFUSAL_S", 0.2)
+    monkeypatch.setattr(begin, "REFUSAL_S", 0.2)
     command = ["run", "start", "--start-round", "--name", RUN, "--users", "2", "--rounds", "1", "--labeller", "openai"]
     result = await asyncio.to_thread(CliRunner().invoke, app, command)
     assert result.exit_code == 0
