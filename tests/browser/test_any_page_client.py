@@ -234,6 +234,7 @@ async def test_each_refusal_says_what_to_do_before_anybody_is_asked(school: Scho
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_client_is_told_that_it_was_replaced_or_its_token_revoked(school: School, chromium: Browser) -> None:
     token = await school.start("same-name", go=False)
     async with (

@@ -148,7 +148,7 @@ async def test_the_dashboard_advises_a_reload_if_a_script_stalls(
 
 
 @pytest.mark.parametrize("file", ["ort.wasm.min.mjs", "ort-wasm-simd-threaded.mjs", ENGINE])
-@pytest.mark.in_ci(ENGINE)
+@pytest.mark.full
 async def test_a_training_tab_continues_after_its_engine_has_stalled(
     school: School, chromium: Browser, token: str, file: str
 ) -> None:

@@ -239,6 +239,7 @@ async def test_a_blocked_request_is_not_taken_for_an_outage(school: School, chro
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_form_gets_the_topic_without_consent(school: School, chromium: Browser, tmp_path: Path) -> None:
     model = await asyncio.to_thread(tiny_encoder, tmp_path)
     other = await start(school, "form", model=model, classes=["won", "meet", "prize"], strategy="class-sums")

@@ -158,6 +158,7 @@ async def answer_and_fail(page: Page, number: int, fault: str) -> None:
     await page.wait_for_function("fault === null")
 
 
+@pytest.mark.full
 async def test_a_visitor_who_answers_three_times_and_leaves_has_given_three_answers(run: Run) -> None:
     await run.start("three")
     async with run.school.site.visit(run.chromium) as visitor:
@@ -179,7 +180,7 @@ async def test_a_visitor_who_answers_three_times_and_leaves_has_given_three_answ
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("strategy", ["class-sums", "fedavg"])
-@pytest.mark.in_ci("class-sums-0", "fedavg-0")
+@pytest.mark.in_ci("class-sums-0")
 async def test_the_server_counts_what_the_page_shows(run: Run, strategy: str, seed: int) -> None:
     await run.start(f"{strategy}-{seed}", PLACES, strategy=strategy)
     has_sums = strategy == "class-sums"

@@ -59,6 +59,7 @@ async def reload_during_an_outage(page: Page) -> None:
 @pytest.mark.timeout(480)
 @pytest.mark.large
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) -> None:
     token, record = new_token("admin", note="test")
     await system.bus.tokens.put(record)

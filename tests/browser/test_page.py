@@ -140,6 +140,7 @@ async def test_a_second_tab_downloads_nothing_that_the_first_one_has(system: Sys
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_tab_goes_on_after_the_gateway_was_away(system: System, context: BrowserContext) -> None:
     async with contextlib.AsyncExitStack() as stack:
         gateway = contextlib.AsyncExitStack()
@@ -213,6 +214,7 @@ async def test_a_tab_that_loses_the_gateway_in_an_upload_goes_on_at_its_offset(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_the_buttons_start_and_pause_training(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "client=tab-1") as page:
         await system.start("run-a", users=MANY)

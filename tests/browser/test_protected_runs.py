@@ -163,6 +163,7 @@ async def test_a_tab_refuses_runs_until_the_person_changes_their_demands(setup: 
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_page_without_https_refuses_protected_runs(setup: Setup) -> None:
     await setup.start("masked", protection=SMALL)
     by_name = ("--no-proxy-server", f"--host-resolver-rules=MAP {HOST} 127.0.0.1")
@@ -218,6 +219,7 @@ async def test_two_tabs_use_own_examples_no_more_often_than_one_user_counts(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_own_examples_are_not_offered_to_a_run_without_noise(setup: Setup, context: BrowserContext) -> None:
     await setup.start("masked", protection=SMALL)
     async with tab(context, setup.url, "threads=1", "train/own") as page:

@@ -42,6 +42,7 @@ async def as_viewer(chromium: Browser, shell: Shell, run: str) -> AsyncIterator[
         assert problems == []
 
 
+@pytest.mark.full
 async def test_the_page_shows_who_is_there_and_what_each_gains(chromium: Browser, shell: Shell, viewer: Path) -> None:
     federation = await Federation.of(shell, "bern", "lyon", "oslo", "porto")
     for name in ("hold-lyon-3", "break-oslo"):

@@ -159,7 +159,7 @@ async def viewed_run(server: Server, chromium: Browser, name: str = "shop", *opt
 
 
 @pytest.mark.parametrize("victim", ["aggregator", "dispatcher", "evaluator", "gateway", "broker"])
-@pytest.mark.in_ci("aggregator")
+@pytest.mark.full
 async def test_each_outage_is_named_until_it_ends(
     victim: str, tmp_path: Path, client_page: Path, chromium: Browser
 ) -> None:

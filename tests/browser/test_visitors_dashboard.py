@@ -18,6 +18,7 @@ from tests.vectors.visitor_views import UNTRUE
 pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large]
 
 
+@pytest.mark.full
 async def test_pages_and_commands_count_visitors_and_follow_the_shared_model(chromium: Browser, shell: Shell) -> None:
     await (await shell.start("up", "--port", "0", "--nats-port", "0")).says("Start a run")
     assert "no client" not in await shell.run("run", "start", "--name", "birds", "--visitors", "2", "--start-round")

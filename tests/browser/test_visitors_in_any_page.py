@@ -140,6 +140,7 @@ async def test_the_example_predicts_corrects_and_shows_the_new_model(school: Sch
     assert not (await verify_run(school.system.bus, "page")).problems
 
 
+@pytest.mark.full
 async def test_a_visitor_returns_to_their_photos_and_a_newer_model(school: School, chromium: Browser) -> None:
     other = await start(school, "return")
     Image.open(io.BytesIO(pictures("sneaker")[0]["buffer"])).resize((900, 900)).save(large := io.BytesIO(), "BMP")

@@ -16,6 +16,7 @@ CODES = "different codes for 'ill'"
 NOT_COMPARED = "no usable summary came from oslo"
 
 
+@pytest.mark.full
 async def test_each_run_has_the_doubts_of_its_own_sites(shell: Shell) -> None:
     federation = await Federation.of(shell, *SITES)
     write_trial(shell.folder, PLAN)

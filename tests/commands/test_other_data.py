@@ -136,9 +136,9 @@ TASKS = {
 }
 
 
-@pytest.mark.in_ci("segmentation")
 @pytest.mark.parametrize("task", TASKS)
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 def test_own_code_learns(task: str) -> None:
     study, _, rehearsal = CODE[OWN_CODE]
     for network, loss in re.findall(rf"\| {task} \|.*\| `(.*)` \| `(.*)` \|", PAGE):

@@ -67,6 +67,7 @@ async def test_labels_of_four_sites_correct_the_teacher_with_and_without_masks(s
     assert not [line for line in bern.said.splitlines() if "WARNING" in line or "ERROR" in line]
 
 
+@pytest.mark.full
 async def test_a_small_a_late_and_a_killed_site_get_the_model_and_join_later(shell: Shell) -> None:
     federation = await PhotoFederation.with_photos(shell, bern=range(36), lyon=range(48, 84), oslo=range(96, 103))
     bern, oslo = await asyncio.gather(federation.join("bern"), federation.join("oslo"))

@@ -17,6 +17,7 @@ from tests.support.planned_trial import MAIN, RARE, SITES, VARIABLES, WHOLE, wri
 pytestmark = pytest.mark.large
 
 
+@pytest.mark.full
 async def test_a_masked_plan_needs_one_approval_and_equals_its_rehearsal(shell: Shell) -> None:
     federation = await Federation.of(shell, *SITES)
     trial = write_trial(shell.folder, WHOLE)

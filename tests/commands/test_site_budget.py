@@ -71,6 +71,7 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_printed_commands_start_a_run_and_leave_budget_for_another(shell: Shell) -> None:
     federation = await Federation.of(shell, "bern", "lyon")
     patients(0, 900).to_csv(shell.folder / "bern.csv", index=False)

@@ -34,6 +34,7 @@ async def test_without_clients_each_command_prints_once_how_to_start_one(shell: 
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_a_demo_reports_that_no_client_is_connected(shell: Shell) -> None:
     demo = await shell.start("demo", "--clients", "none", "--users", "2", "--examples", "2", "--rounds", "1")
     await demo.says(demo_module.NO_CLIENT)

@@ -68,7 +68,7 @@ async def check(bus: Bus, published: ModelPublished) -> None:
 
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("count", [2, pytest.param(3, marks=pytest.mark.chaos)])
-@pytest.mark.in_ci("2")
+@pytest.mark.full
 async def test_several_aggregators_compute_the_same_model_as_one(
     nats: EmbeddedServer, bus: Bus, tmp_path: Path, count: int
 ) -> None:

@@ -126,6 +126,7 @@ async def test_a_letter_that_is_buried_through_one_broker_is_listed_and_given_ba
 
 @pytest.mark.chaos
 @pytest.mark.timeout(120)
+@pytest.mark.full
 async def test_leaders_that_change_between_put_and_publish_change_nothing(
     cluster: EmbeddedCluster, unique_run: str
 ) -> None:
@@ -144,6 +145,7 @@ async def test_leaders_that_change_between_put_and_publish_change_nothing(
 
 @pytest.mark.large
 @pytest.mark.timeout(120)
+@pytest.mark.full
 async def test_a_consumer_that_moves_to_another_broker_brings_every_event(
     cluster: EmbeddedCluster, unique_run: str
 ) -> None:

@@ -49,6 +49,7 @@ def photos(count: int, folders: tuple[str, ...] = ("photos",)) -> bytes:
 @pytest.mark.large
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("programs_with_torch")
+@pytest.mark.full
 async def test_photos_without_labels_can_be_trained_on(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

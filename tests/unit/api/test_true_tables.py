@@ -65,6 +65,7 @@ def slopes(folder, sites, declarations):
         ),
     ],
 )
+@pytest.mark.in_ci("formats0-0", "formats2-2", "formats3-3", "formats4-4")
 def test_a_result_is_that_of_the_true_table_and_only_a_doubtful_column_is_refused(tmp_path, formats, seed):
     sites, expected, harmless = exported(tmp_path, formats, seed)
 

@@ -156,6 +156,7 @@ def test_an_additive_model_stops_for_a_code_in_its_outcome(tmp_path):
         fitted(tmp_path, {"a": tmp_path / "a.csv"}, {"type": "number", "low": 0, "high": 2}, "additive")
 
 
+@pytest.mark.full
 def test_labels_that_contradict_another_site_fail_a_linear_model(tmp_path):
     sites = labelled_sites(tmp_path, {1: "Female", 2: "Male"}, {1: "Male", 2: "Female"})
     with pytest.raises(FedbusError, match="'x' has value labels that give its codes another meaning than at b"):

@@ -49,6 +49,7 @@ def run_program(marker: str) -> dict[str, Any]:
     [("google-bert/bert-base-cased", 28_996), ("sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2", 250_037)],
     ids=["cased", "multilingual"],
 )
+@pytest.mark.in_ci("cased")
 def test_every_program_follows_the_tokenizer_of_the_training(
     name: str, vocabulary: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -73,7 +74,8 @@ def test_every_program_follows_the_tokenizer_of_the_training(
 
 
 @pytest.mark.filterwarnings("ignore::FutureWarning")
-@pytest.mark.parametrize("family", [DistilBertConfig, pytest.param(RobertaConfig, marks=pytest.mark.full)])
+@pytest.mark.parametrize("family", [DistilBertConfig, RobertaConfig])
+@pytest.mark.full
 def test_peft_loads_a_head_of_several_layers_with_its_classes_in_the_runs_order(
     family: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

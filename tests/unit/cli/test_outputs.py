@@ -66,6 +66,7 @@ def run(command: str, inputs: Path, out: Path, *more: str) -> Result:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.in_ci(*COMMANDS.keys() - {"package"})
 def test_a_command_replaces_its_own_unedited_files_and_no_others(command: str, inputs: Path, tmp_path: Path) -> None:
     first = tmp_path / "first"
     first.mkdir()

@@ -372,6 +372,7 @@ def photos(r, count=24):
 )
 @pytest.mark.parametrize("style", ["fill", "outline"])
 @pytest.mark.large
+@pytest.mark.in_ci("fill-{}_mask.png-*_mask.png", "outline-{}.gif-*.gif")
 def test_masks_under_any_name(name, pattern, style, r):
     for folder, at, _ in photos(r):
         mask = Image.new("L", (96, 96))
@@ -470,7 +471,7 @@ def test_what_only_resembles_a_fault_gets_no_finding(r):
 
 
 @pytest.mark.large
-@pytest.mark.large
+@pytest.mark.full
 def test_the_bundled_pictures_get_no_finding():
     CliRunner().invoke(app, "sample pictures -o p")
     assert findings("p/users", "--held-out p/held_out") == ()

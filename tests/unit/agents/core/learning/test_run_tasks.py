@@ -114,6 +114,7 @@ def test_users_trained_together_get_the_updates_and_metrics_of_users_trained_alo
 
 
 @pytest.mark.large
+@pytest.mark.full
 def test_a_language_model_with_its_embeddings_is_trained_together(built_once: BuiltOnce) -> None:
     folder = module_artifacts(built_once, "attention")
     manifest = load_manifest(folder)
