@@ -49,7 +49,6 @@ async def correct_one_and_undo_another(address: str, name: str) -> None:
 
 @pytest.mark.timeout(360)
 @pytest.mark.usefixtures("programs_with_torch")
-@pytest.mark.full
 async def test_the_same_command_again_trains_with_the_corrections(shell: Shell) -> None:
     async def demo(out: str) -> str:
         running = await shell.start(*DEMO.split(), "--out", out, XDG_CACHE_HOME=str(shell.folder / "cache"))
