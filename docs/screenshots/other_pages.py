@@ -25,7 +25,7 @@ from docs.screenshots.instance import STREET, started
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.data.dataset import load_dataset
-from fedbus.lesson.model_folder import default_folder
+from fedbus.lesson.model_folder import default_folder, prepare
 
 TAUGHT = ("dress", "sneaker", "bag")
 """Classes that a visitor of another site teaches a model."""
@@ -89,6 +89,7 @@ async def lesson() -> None:
         if name == "projector-5c-defended":
             keep("lesson", await page.screenshot())
 
+    await asyncio.to_thread(prepare, default_folder(), report=print)
     await give_lesson(default_folder(), ("sneaker", "bag"), camera, 12, on_screen)
 
 
