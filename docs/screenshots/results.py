@@ -33,6 +33,8 @@ async def corrected(report: Path) -> None:
         page = await browser.new_page(viewport={"width": WIDTH, "height": 1000}, color_scheme="light")
         await page.goto(report.resolve().as_uri())
         await expect(page.locator("#photos canvas").last).to_have_attribute("width", "224")
+        # That note is about the report's file, and would be wrong for a picture.
+        await page.get_by_text("This file contains no photos").evaluate("note => note.remove()")
         await page.locator("#photos").screenshot(path=FOLDER / "corrected.jpg", quality=90)
 
 
