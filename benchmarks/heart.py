@@ -34,6 +34,8 @@ from fedbus.data.sites.schema_files import read_schema
 
 HOSPITALS = {"cleveland": (199, 104), "hungarian": (172, 89), "switzerland": (30, 16), "va": (85, 45)}
 """FLamby's numbers of training rows and of held-out ones."""
+COPIES = 1
+"""A test row of Long Beach is also one of its training rows, so that site does not score it."""
 BASELINES = ("one-place", *(f"only-{name}" for name in HOSPITALS))
 COLUMNS = ["age", "sex", "cp", "trestbps", "chol", "fbs", "restecg", "thalach", "exang", "oldpeak", "disease"]
 SETTINGS = {
@@ -194,7 +196,7 @@ async def measure(seeds: int, settings: list[str]) -> dict[str, list[float]]:
                 options += f" --seed {seed} --sites "
                 pooled, hospitals = await last_round(http, f"{name}-{seed}", rounds, options + ",".join(HOSPITALS))
                 _, others = await last_round(http, f"{name}-{seed}-alone", rounds, options + ",".join(BASELINES))
-                assert pooled.images == sum(size for _, size in HOSPITALS.values())
+                assert pooled.images == sum(size for _, size in HOSPITALS.values()) - COPIES
                 alone = {}
                 for score in hospitals + others:
                     if score.alone:
