@@ -23,7 +23,7 @@ from tests.unit.docs.test_links import ROOT, anchors
 MODULES = [*ROOT.glob("fedbus/*.py"), *(path for name in PACKAGES for path in (ROOT / name).rglob("*.py"))]
 OTHER_FILES = [*ROOT.glob("browser_client/src/**/*.ts*"), *ROOT.glob("fedbus/services/*")]
 MENTION = re.compile(r'(?:"(?P<heading>[\w ]+)" in )?(?P<page>docs/[\w/-]+\.md)(?:#(?P<anchor>[\w-]+))?')
-MAX_MANUAL_BYTES = 1_050_000
+MAX_MANUAL_BYTES = 830_000
 """Every site downloads the pages, in a wheel that is not compressed."""
 MAX_WORDS = 80_000
 """Outside the reference, the tests and the licences of others. Pages beside the code count too."""
