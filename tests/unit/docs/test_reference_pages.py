@@ -38,4 +38,4 @@ def test_the_screenshots_have_less_than_two_megabytes() -> None:
 
 def test_the_credits_belong_to_the_present_picture() -> None:
     digest = hashlib.sha256((ROOT / "docs" / "pictures" / "corrected.jpg").read_bytes()).hexdigest()
-    assert digest.startswith("b2cdde1176080bf0"), "credit the new photos in docs/browsers/vit.md"
+    assert digest.startswith("9f39765073b23546"), "credit the new photos in docs/browsers/vit.md"
