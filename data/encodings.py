@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 ENCODINGS = ("ascii", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252")
 """The encodings among which chardet chooses. With a second code page, it would misread short western files, and a new
-row could change how the others are read, and so a site's split. charset-normalizer is no replacement, because it
+row could change how the others are read, and so a site's split. charset-normalizer cannot replace this, because it
 misreads short files with one accent."""
 _PEEK_BYTES = 4096
 """Bytes that are enough to recognise a format, and binary files."""

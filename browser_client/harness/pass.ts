@@ -55,7 +55,7 @@ export async function tryOut(manifest: string, objects: Record<string, string> |
   return Object.fromEntries(photos.map(({ path, features }) => [path, [...features]]));
 }
 
-/** Pass the chosen folder, and stop once this many files are done. Return what has happened, and what is stored. */
+/** Pass the chosen folder, and stop once `stopAfter` files are done. Return what has happened, and what is stored. */
 export async function pass(manifest: string, stopAfter = Infinity): Promise<object> {
   const { record } = (await site)!;
   const encoder = encoderOf(manifest);

@@ -1,7 +1,7 @@
 """Carry out the training of a lesson on the bus, while ``Classroom`` keeps its state and its rules.
 
 Each round is a run of its own, because a run's places and strategy are fixed at its start, which replays rely on. So a
-strategy's state, such as momentum, starts anew in each round. A lesson has no recording, and does not survive a
+strategy's state, such as momentum, is reset in each round. A lesson has no recording, and does not survive a
 restart.
 """
 

@@ -6,7 +6,7 @@ aggregation needs no secret either: its helpers publish the sum of the clients' 
 
 Each agent has a replay class, whose ``check`` gets every event in order and adds its differences to one ``Replay``.
 Open ``replay.py`` first, which combines these classes, and then ``rounds.py`` for the aggregator. ``verify.py`` also
-looks for missing events and objects, and ``what_if.py`` aggregates the recorded updates anew. A *summary* is a
+looks for missing events and objects, and ``what_if.py`` aggregates the recorded updates again. A *summary* is a
 recording without the updates. What only old recordings need is in ``earlier_rules.py``.
 
 A ``check`` that returns an ``EventOrReason`` gives the event that the agent's rules demand in place of the recorded

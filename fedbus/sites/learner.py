@@ -1,4 +1,4 @@
-"""Define the interface of a site's learners, and what they are made from. ``learners/`` chooses their class."""
+"""Define the interface of a site's learners, and their inputs. ``learners/`` chooses their class."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Parse a formula or an expression with R's precedence, and print it as R does, which gives the coefficients' names.
 
-The package formulaic is no alternative: its version 1.2.2 runs code from a formula even while it only parses.
+The package formulaic cannot be used: its version 1.2.2 runs code from a formula even while it only parses.
 """
 
 from __future__ import annotations
