@@ -56,7 +56,8 @@ def agents_to_restart(changed: Iterable[Path]) -> list[str]:
     """Return the roles of the agents to restart after these files changed."""
     names: set[str] = set()
     for path in changed:
-        folder = next((folder for folder in path.parents if folder in USED_BY), None)
+        # The watcher can name a file by the link to its package in ``fedbus/``.
+        folder = next((folder for folder in path.resolve().parents if folder in USED_BY), None)
         if folder and path.suffix == ".py":
             names.update(USED_BY[folder])
     return sorted(names)

@@ -90,6 +90,7 @@ async def test_a_process_gets_its_environment(tmp_path: Path) -> None:
         ("agents/gateway/app.py", ["gateway"]),
         ("agents/dispatcher/service.py", ["dispatcher"]),
         ("agents/core/rounds/state.py", sorted(AGENTS)),
+        ("fedbus/agents/dispatcher/service.py", ["dispatcher"]),
         ("bus/client.py", sorted(AGENTS)),
         ("fedbus/starting/begin.py", ["gateway"]),
         ("fedbus/cli/main.py", []),
