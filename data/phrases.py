@@ -1,18 +1,12 @@
-"""The phrases by which other modules recognise a note or a hint of the preparation.
+"""The types and phrases by which other modules recognise a note or a hint of the preparation.
 
-Notes and hints are plain sentences, which are rewritten on their way to a person and so cannot carry a code. A module
-that writes one of these phrases takes it from here, as does the module that looks for it.
+A note's type decides whether it is shown, and is lost when the note is rewritten. A phrase marks the advice that a
+rewrite replaces. Its writer and its reader both take it from here.
 """
 
 from __future__ import annotations
 
 import re
-
-# Beginnings of notes.
-SKIPPED_HIDDEN = "hidden and system files and folders that were skipped"
-LABEL_IS = "the label is"
-LEFT_OUT = "left out:"
-INPUT_COLUMNS = "input columns:"
 
 # Advice that the dashboard's form replaces.
 SEE_HELP = "see fedbus data prepare --help"
@@ -25,9 +19,16 @@ PREPARE_ONE = "prepare one of them, such as"
 WRITE_FILE = "write {file} with this command"
 
 
-def is_on_columns(note: str) -> bool:
-    """Return whether a note says which columns are the label, the inputs, or left out."""
-    return note.startswith((f"{LABEL_IS} ", f"{LEFT_OUT} ", f"{INPUT_COLUMNS} "))
+class ColumnsNote(str):
+    """Says which columns are the label, the inputs, or left out."""
+
+
+class HiddenFilesNote(str):
+    """Names the hidden files that were skipped."""
+
+
+class SplitNote(str):
+    """Says how the test set was chosen, and names the option for another choice."""
 
 
 def before_advised_file(text: str) -> str | None:

@@ -22,6 +22,7 @@ from fedbus.data.example_groups import Groups, Related, sizes_of
 from fedbus.data.halves import Mask, balanced, with_even_halves
 from fedbus.data.owner_groups import TINY_CLASS_SIZE, Counts, Owner, choose_owners, counts_of, owners_of, total_of
 from fedbus.data.person_counts import EACH_ROW, Persons
+from fedbus.data.phrases import SplitNote
 from fedbus.data.split_defaults import MIN_USERS
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.spellings import folded
@@ -116,7 +117,8 @@ class Splitter:
             return None
         parts = self._hold_out_groups(order, labels, related.groups)
         if parts:
-            self.note(f"the test set has only new values of {related.column}; --split within-users tests on known ones")
+            choice = f"the test set has only new values of {related.column}"
+            self.note(SplitNote(f"{choice}; --split within-users tests on known ones"))
         return parts
 
     def _hold_out_groups(
@@ -178,10 +180,11 @@ class Splitter:
                 hint="name the column with the users: --user COLUMN; or give each user a file or a folder",
             )
         both = f"the same users are in both parts, {_LEAK_WARNING}"
+        by_user = "--split by-user holds out whole users"
         if self.split == "within-users":
-            self.note(f"{both}; --split by-user holds out whole users")
+            self.note(SplitNote(f"{both}; {by_user}"))
         elif self.split is None and users < MIN_USERS:
-            self.note(f"there are only {users} users, and {both}; --split by-user holds out whole users anyway")
+            self.note(SplitNote(f"there are only {users} users, and {both}; {by_user} anyway"))
         elif held := choose_owners(counts, self.share, self.seed):
             self._describe(counts, held, users)
             return held
@@ -189,7 +192,7 @@ class Splitter:
             problem = "no user can be held out, because each one is the only user with some class"
             if self.split == "by-user":
                 raise PreparationError(problem, hint="check --label and --user, or use --split within-users")
-            self.note(f"{problem}; as with --split within-users, {both}")
+            self.note(SplitNote(f"{problem}; as with --split within-users, {both}"))
         return set()
 
     def _describe(self, counts: Mapping[Owner, Counts], held: set[Owner], users: int) -> None:
@@ -198,10 +201,9 @@ class Splitter:
         totals = total_of(counts.values())
         held_counts = total_of(counts[owner] for owner in held)
         share = held_counts.total() / totals.total()
-        self.note(
-            f"held out {len(names):,} of {users:,} users with all their examples, {share:.0%} "
-            f"of the data: {some_of(names) or 'none'}; --split within-users holds out examples of every user instead"
-        )
+        choice = f"held out {len(names):,} of {users:,} users with all their examples, {share:.0%} of the data"
+        advice = "--split within-users holds out examples of every user instead"
+        self.note(SplitNote(f"{choice}: {some_of(names) or 'none'}; {advice}"))
         missing = sorted(label for label in totals.keys() - held_counts.keys() if label is not None)
         if missing:
             self.note(f"too few users have these classes to hold out one of them: {some_of(missing)}")
@@ -255,11 +257,9 @@ def note_common_users(training: Iterable[str | None], held_out: Iterable[str | N
     """Note if a separate source of held-out examples has users of the training data."""
     evaluated = {user for user in held_out if user is not None}
     if common := sorted(evaluated.intersection(training)):
-        note(
-            f"the same users are in both parts ({len(common):,} of {len(evaluated):,} held-out users: "
-            f"{some_of(common)}), {_LEAK_WARNING}; to hold out whole users, prepare all examples as one source with "
-            "--held-out 0.2 --split by-user"
-        )
+        shared = f"{len(common):,} of {len(evaluated):,} held-out users: {some_of(common)}"
+        advice = "to hold out whole users, prepare all examples as one source with --held-out 0.2 --split by-user"
+        note(SplitNote(f"the same users are in both parts ({shared}), {_LEAK_WARNING}; {advice}"))
 
 
 def _keep_small_classes_in_proportion(

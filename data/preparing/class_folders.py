@@ -15,7 +15,7 @@ from fedbus.data.file_access import files_below
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.images.image_sources import ImageSource, image_file
-from fedbus.data.phrases import PREPARE_IT, SKIPPED_HIDDEN
+from fedbus.data.phrases import PREPARE_IT, HiddenFilesNote
 from fedbus.data.preparing.boxes import check_boxes, find_boxes
 from fedbus.data.preparing.folder_layout import find_parts, folder_roles, roles_for_classes
 from fedbus.data.preparing.options import SourceOptions
@@ -122,8 +122,8 @@ def folder_sources(
         for path, problem in files_below(folder, leave_out=leave_out, hidden=hidden.append)
     ]
     if hidden:
-        names = sorted({path.name for path in hidden})
-        note(f"{SKIPPED_HIDDEN}: {len(hidden)} ({some_of(names)})")
+        names = some_of(sorted({path.name for path in hidden}))
+        note(HiddenFilesNote(f"hidden and system files and folders that were skipped: {len(hidden)} ({names})"))
     for name in without:
         files = _without(folder, files, name)
 

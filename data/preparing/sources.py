@@ -20,7 +20,7 @@ from fedbus.data.formats.table_files import read_table
 from fedbus.data.formats.text_files import join_texts, read_texts
 from fedbus.data.formats.typed_tables import is_saved, read_saved
 from fedbus.data.images.recognising import is_image
-from fedbus.data.phrases import LABEL_IS
+from fedbus.data.phrases import ColumnsNote
 from fedbus.data.preparing.boxes import BOXES_HINT, BOXES_REASON, box_format
 from fedbus.data.preparing.cifar import is_batch, read_cifar
 from fedbus.data.preparing.folders import read_folder
@@ -201,7 +201,7 @@ def _part_for_use(
     origin = Origin(Contents(table, notation), rows=np.arange(len(table)), label=use.label or "", subject=use.column)
     labels = labels_of(table, use.label, options, note=note)
     if use.label is not None and is_first:
-        note(f"{LABEL_IS} {use.label}, with {number_of(len({*labels} - {None}), 'classes')}")
+        note(ColumnsNote(f"the label is {use.label}, with {number_of(len({*labels} - {None}), 'classes')}"))
     classes = table.classes.get(use.label or "")
     match use.kind:
         case "classified":

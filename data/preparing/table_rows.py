@@ -19,7 +19,7 @@ from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names
 from fedbus.data.dataset import SkippedEntry
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
-from fedbus.data.phrases import LABEL_IS, LEFT_OUT, OTHER_COLUMNS
+from fedbus.data.phrases import OTHER_COLUMNS, ColumnsNote
 from fedbus.data.preparing.latest_examples import without_known_persons
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.related import column_of_persons, related_examples, users_to_hold_out
@@ -458,16 +458,14 @@ def _note_columns(schema: TableSchema, note: Note) -> None:
     """Note which column is the label, and which columns are left out."""
     label = schema.label
     if isinstance(label, ContinuousLabel):
-        note(
-            f"{LABEL_IS} {label.name}, a number from {label.low:g} to {label.high:g} with {len(label.levels)} "
-            "levels; --predict classes makes each number a class"
-        )
+        number = f"a number from {label.low:g} to {label.high:g} with {len(label.levels)} levels"
+        note(ColumnsNote(f"the label is {label.name}, {number}; --predict classes makes each number a class"))
     else:
-        note(f"{LABEL_IS} {label.name}, with {number_of(len(label.classes), 'classes')}")
+        note(ColumnsNote(f"the label is {label.name}, with {number_of(len(label.classes), 'classes')}"))
     unexpected = [column for column in schema.left_out if column.reason not in (NOT_CHOSEN, NOT_WANTED)]
     if unexpected:
         left_out = [f"{column.name} ({column.reason})" for column in unexpected]
-        note(f"{LEFT_OUT} {some_of(left_out, 20)}; {OTHER_COLUMNS}")
+        note(ColumnsNote(f"left out: {some_of(left_out, 20)}; {OTHER_COLUMNS}"))
 
 
 def _note_units(contents: Mapping[str, Content], note: Note) -> None:

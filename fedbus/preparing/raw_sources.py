@@ -25,7 +25,7 @@ from fedbus.data.formats.part_names import TEST
 from fedbus.data.images.image_folders import has_images
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.images.recognising import has_image_suffix
-from fedbus.data.phrases import SKIPPED_HIDDEN
+from fedbus.data.phrases import HiddenFilesNote
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
@@ -112,7 +112,7 @@ def prepare_raw(
             data = prepare(replace(preparation, known_classes=model_classes))
     listener.prepared(preparation, data, has_labels=has_labels)
     # With labels, the listener has shown all notes.
-    hidden = [] if has_labels else [line for line in data.notes if line.startswith(SKIPPED_HIDDEN)]
+    hidden = [] if has_labels else [line for line in data.notes if isinstance(line, HiddenFilesNote)]
     for line in dict.fromkeys([*hidden, *about_sides]):
         listener.note(line)
     return replace(data, notes=(*data.notes, *dict.fromkeys(about_sides))), artifacts

@@ -27,6 +27,7 @@ from fedbus.cli.shared.listed_labels import remember_originals
 from fedbus.cli.shared.preparation_progress import progress_of_steps
 from fedbus.cli.shared.progress_bar import build_progress
 from fedbus.data.dataset import HELD_OUT, USERS
+from fedbus.data.phrases import SplitNote
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.split_defaults import HELD_OUT_SHARE
 from fedbus.data.wording import Progress
@@ -79,8 +80,7 @@ class TerminalListener(PreparationListener):
         data = replace(data, manifests=tuple(map(without_copies, data.manifests)))
         # The datasets are deleted if the run does not start, or with the end of the command. So name no path.
         data = replace(data, folders=tuple(Path(folder.name) for folder in data.folders))
-        # Notes are plain sentences, so those on the split are recognised by the options that they mention.
-        notes = [note for note in data.notes if re.search("--split|--user ", note)]
+        notes = [note for note in data.notes if isinstance(note, SplitNote)]
         # The first manifest is that of the training data. Its findings are warnings, with ``options`` that mend them.
         findings = list(data.manifests[0].findings)
         if has_labels:

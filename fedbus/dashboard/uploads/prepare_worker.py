@@ -99,10 +99,9 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         raise asking_again(error, MODEL_OPTION, photos.models) from None
 
     users, held_out = prepared.datasets
-    notes = [without_folder(note, request) for note in prepared.notes]
-    notes += [f"{name} in the archive is a link, which was left out" for name in left_out]
+    notes = [*prepared.notes, *(f"{name} in the archive is a link, which was left out" for name in left_out)]
     summary = summarise(request.name, users, held_out, notes).model_copy(update={"photos": photos})
-    summary = _with_advice_for_form(summary)
+    summary = _worded_for_form(summary, request)
     # A table of texts or images has no schema of columns in its manifest, so the names come from the file.
     if users.manifest.table is None and source.is_file() and has_table(source):
         summary = summary.model_copy(update={"source_columns": _column_names(source, options)})
@@ -120,10 +119,11 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         report(JobStatus(is_prepared=True))
 
 
-def _with_advice_for_form(summary: DataSummary) -> DataSummary:
+def _worded_for_form(summary: DataSummary, request: JobRequest) -> DataSummary:
     reworded = partial(for_form, has_columns=bool(summary.columns))
     findings = (finding.model_copy(update={"advice": reworded(finding.advice)}) for finding in summary.findings)
-    return summary.model_copy(update={"notes": tuple(map(reworded, summary.notes)), "findings": tuple(findings)})
+    notes = (reworded(without_folder(note, request)) for note in summary.notes)
+    return summary.model_copy(update={"notes": tuple(notes), "findings": tuple(findings)})
 
 
 def _column_names(source: Path, options: SourceOptions) -> tuple[str, ...]:

@@ -26,7 +26,7 @@ from fedbus.data.findings import Finding
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.image_sources import ImageSource, origin_of
-from fedbus.data.phrases import INPUT_COLUMNS, before_advised_file
+from fedbus.data.phrases import ColumnsNote, before_advised_file
 from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.earlier import EarlierDataset, read_earlier
 from fedbus.data.preparing.options import Preparation
@@ -272,7 +272,7 @@ def _prepare_examples(
         parts = standardise(parts, None if earlier is None else earlier.scaling)
 
     if parts[0].columns:
-        note(f"{INPUT_COLUMNS} {_input_names(parts[0])}")
+        note(ColumnsNote(f"input columns: {_input_names(parts[0])}"))
     if request.standardise is None and model is not None and parts[0].table is not None:
         _warn_of_large_values(parts[0], note)
     # With a schema, the check's advice refers to schema.json, because options can no longer choose the columns.

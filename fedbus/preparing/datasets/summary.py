@@ -20,7 +20,7 @@ from pydantic import BaseModel, ConfigDict
 from fedbus.data.dataset import Dataset, DatasetManifest, SkippedEntry
 from fedbus.data.findings import Finding
 from fedbus.data.image_format import Size, as_size
-from fedbus.data.phrases import is_on_columns
+from fedbus.data.phrases import ColumnsNote
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import (
     OTHER,
@@ -175,7 +175,7 @@ def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes:
     facts: dict[str, Any] = {}
     if table is not None:
         # These notes would repeat the fields below.
-        notes = [note for note in notes if not is_on_columns(note)]
+        notes = [note for note in notes if not isinstance(note, ColumnsNote)]
         facts = {
             "label": table.label.name,
             "columns": tuple(map(_summarise_column, table.columns[:SHOWN_COLUMNS])),

@@ -8,6 +8,7 @@ import pytest
 from fedbus.cli.shared.terminal_listener import TerminalListener
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, write_dataset
 from fedbus.data.findings import Finding
+from fedbus.data.phrases import SplitNote
 from fedbus.data.preparing.options import Preparation
 from fedbus.preparing.datasets.folder import PreparedData
 
@@ -17,11 +18,11 @@ WARNING = Finding(kind="leak", evidence="bill predicts the label", advice="leave
 @pytest.mark.parametrize(
     ("note", "findings", "is_offered"),
     [
-        ("rows were held out at random; see --split", (), True),
-        ("--user ward would keep wards together", (WARNING,), True),
+        (SplitNote("rows were held out at random"), (), True),
+        (SplitNote("wards were kept together"), (WARNING,), True),
         ("skipped 2 rows", (WARNING.model_copy(update={"options": ("--without", "bill")}),), True),
         ("skipped 2 rows", (WARNING,), False),
-        ("see --users", (), False),
+        ("skipped a--split.csv", (), False),
     ],
 )
 def test_the_command_by_hand_is_offered_if_a_warning_or_the_split_has_an_option(
