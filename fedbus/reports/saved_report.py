@@ -63,7 +63,7 @@ class SavedReport:
         elif self.photos is not None and self.photos.missing:
             lines.append(f"report.html has no photos, because {self.photos.missing}")
         elif shown:
-            lines[-1] += f" shows {shown} from {PHOTO_FOLDER}/ beside it, and contains none"
+            lines[-1] += f" shows {shown}, which are in {PHOTO_FOLDER}/ beside it"
         return lines
 
 

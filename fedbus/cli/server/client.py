@@ -171,7 +171,7 @@ async def reach(find: Callable[[], InstanceInfo], *, max_refusals: int = 1) -> I
 
     Args:
         find: returns the address of the gateway. It is called before each attempt.
-        max_refusals: number of refusals in a row after which to give up.
+        max_refusals: number of refusals in a row after which to give up. Fewer are not printed.
 
     Raises:
         GatewayRefusedError: the gateway has refused ``max_refusals`` times in a row.
@@ -189,11 +189,9 @@ async def reach(find: Callable[[], InstanceInfo], *, max_refusals: int = 1) -> I
                 raise GatewayRefusedError(
                     f"the gateway at {target.gateway_url} refuses: {error.message}", hint=error.hint
                 ) from None
-            reason = error.message
         except (OSError, TimeoutError, ProtocolError, websockets.WebSocketException) as error:
             refused = 0
-            reason = why_unreachable(error)
-        reminder.waits(f"waiting for the gateway at {target.gateway_url}: {reason}")
+            reminder.waits(f"waiting for the gateway at {target.gateway_url}: {why_unreachable(error)}")
         await asyncio.sleep(RETRY_S)
 
 

@@ -41,8 +41,8 @@ def lines_about(labels: LabelList) -> list[str]:
     """Return the path of the list with the next step, and the command of its page."""
     with labels.opened() as store, store.locked():
         is_complete = adviser_of(store).is_complete(store.corrections())
-    advice = "All are by a person. Change any" if is_complete else "Check the first twenty"
+    advice = "All are by a person. Correct any mistakes" if is_complete else "Check the first twenty"
     return [
-        f"{labels.path}: the photos' labels. {advice} there or on a page, and run this command again:",
+        f"{labels.path}: the photos' labels. {advice}, then train again. Edit the file, or open its page:",
         f"  {labels.review_command}",
     ]

@@ -71,7 +71,7 @@ def _meaning_of(baseline: Baseline) -> str:
 def _gains(report: RunReport) -> list[str]:
     sentences = gains_in_words(report.comparison) if report.comparison else []
     if report.untrained_base and report.agreement:
-        sentences.insert(0, "The base model has a new head for these classes, and can only guess.")
+        sentences.insert(0, "The base model is not compared, because its new head can only guess.")
     return [" ".join(sentences)] if sentences else []
 
 
