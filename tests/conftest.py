@@ -23,15 +23,17 @@ import pytest_asyncio
 import fedbus.agents.core.schemas.events  # noqa: F401 - declares the events that all tests use
 from fedbus.artifacts.ort_training.training_build import why_no_training_build
 from fedbus.artifacts.sources import user_program
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process import logs
 from fedbus.bus.process.garbage import THRESHOLD
 from fedbus.bus.recording.files import RecordingContent, load_recording
+from fedbus.data.formats.child_process import one_child
 from fedbus.system import side_programs
 from tests import warm_python
 from tests.division import mark_quick_tests, may_contain_quick_tests
 from tests.support import shared_sessions
+from tests.support.fast_broker import fast_broker
 from tests.support.file_times import print_file_times
 from tests.support.matrix import mark_further_cases
 from tests.support.start_order import start_positions
@@ -199,9 +201,9 @@ def _fork_programs(imports: str, request: pytest.FixtureRequest, monkeypatch: py
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
-async def nats(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[EmbeddedServer]:
+async def nats() -> AsyncIterator[EmbeddedServer]:
     """One nats-server for the whole session, on a free loopback port."""
-    async with embedded_server(tmp_path_factory.mktemp("nats")) as server:
+    async with fast_broker() as server:
         yield server
 
 
@@ -231,6 +233,13 @@ def built_once(tmp_path_factory: pytest.TempPathFactory) -> BuiltOnce:
     return folder_of
 
 
+@pytest.fixture(scope="module")
+def shared_reader() -> Iterator[None]:
+    """Let one child process read the typed files of a module's tests. It keeps its folder, so use absolute paths."""
+    with one_child():
+        yield
+
+
 @pytest.fixture
 def recorded_run() -> RecordingContent:
     """A small recorded run, with its events and the objects that a replay needs."""
@@ -253,6 +262,7 @@ async def wait_for[T](condition: Callable[[], T], *, within_s: float = 30.0) -> 
 
 async def wait_for[T](condition: Callable[[], Awaitable[T] | T], *, within_s: float = 30.0) -> T:
     """Poll until ``condition`` returns a true value, and return that. Fails the test after ``within_s`` seconds."""
+    began_at = time.monotonic()
     async with asyncio.timeout(within_s):
         while True:
             asked_at = time.monotonic()
@@ -260,5 +270,6 @@ async def wait_for[T](condition: Callable[[], Awaitable[T] | T], *, within_s: fl
             value = await found if isinstance(found, Awaitable) else found
             if value:
                 return value
-            # A costly condition, such as a command, must leave the CPUs to the processes that it waits for.
-            await asyncio.sleep(0.01 + min(2 * (time.monotonic() - asked_at), 1.0))
+            # A long wait or a costly condition, such as a command, must leave the CPUs to the awaited processes.
+            pause_s = min(0.01 + (asked_at - began_at) / 20, 0.05)
+            await asyncio.sleep(pause_s + min(2 * (time.monotonic() - asked_at), 1.0))

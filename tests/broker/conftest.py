@@ -10,13 +10,14 @@ import nats
 import pytest
 import pytest_asyncio
 
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
+from tests.support.fast_broker import fast_broker
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
-async def reused_broker(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[EmbeddedServer]:
+async def reused_broker() -> AsyncIterator[EmbeddedServer]:
     """Run a broker for the tests that need empty streams. Use it through ``empty_broker``."""
-    async with embedded_server(tmp_path_factory.mktemp("reused")) as server:
+    async with fast_broker() as server:
         yield server
 
 

@@ -20,7 +20,7 @@ from fedbus.agents.core.schemas.events import Heartbeat, ImagesLabelled, RoundSt
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.bus.broker.accounts import new_passwords
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import Ref
 from fedbus.cli.main import app
@@ -29,6 +29,7 @@ from tests.broker.bus.test_permissions import logged_in
 from tests.commands.conftest import ROOT, Shell
 from tests.conftest import wait_for
 from tests.support.builders import config, labelled, run_started
+from tests.support.fast_broker import fast_broker
 
 GUIDE = ROOT / "examples/plain_agents.md"
 LARGE_BYTES = 12 << 20
@@ -36,8 +37,8 @@ LARGE_BYTES = 12 << 20
 
 
 @pytest.fixture
-async def server(tmp_path: Path) -> AsyncIterator[EmbeddedServer]:
-    async with embedded_server(tmp_path / "nats", passwords=new_passwords()) as server:
+async def server() -> AsyncIterator[EmbeddedServer]:
+    async with fast_broker(passwords=new_passwords()) as server:
         InstanceInfo(nats_url=server.url, passwords=dict(server.passwords), join_token="join").write(server.store)
         yield server
 

@@ -13,7 +13,7 @@ import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
 from fedbus.bus.schemas.subjects import OBJECT_STREAM, events_of
@@ -21,13 +21,14 @@ from fedbus.replays.replay import replay_run
 from fedbus.replays.verify import verify_run
 from fedbus.starting.begin import start_run
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
+from tests.support.fast_broker import fast_broker
 from tests.support.small_data import sources
 
 
 @pytest_asyncio.fixture
-async def nats(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[EmbeddedServer]:
+async def nats() -> AsyncIterator[EmbeddedServer]:
     """Start a separate broker, because the tests damage its data."""
-    async with embedded_server(tmp_path_factory.mktemp("verify")) as server:
+    async with fast_broker() as server:
         yield server
 
 

@@ -21,13 +21,14 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller import service as labeller
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.process import sending_heartbeats
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of
 from fedbus.dashboard.routes import with_dashboard
 from fedbus.starting.begin import start_run
 from tests.support.builders import config as run_config
+from tests.support.fast_broker import fast_broker
 from tests.support.small_data import sources
 
 AGENTS = {
@@ -128,7 +129,7 @@ async def whole_system(folder: Path, page: Path) -> AsyncIterator[System]:
     """Run a broker and all agents until the block ends."""
     stop = asyncio.Event()
     async with (
-        embedded_server(folder / "nats") as server,
+        fast_broker() as server,
         Bus.connect(server.settings, name="test", wait_s=10) as bus,
         asyncio.TaskGroup() as group,
     ):

@@ -11,31 +11,31 @@ import uuid
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-import pytest
 import pytest_asyncio
 from nats.aio.client import Client
 from nats.js import JetStreamContext
 
 from fedbus.agents.core.schemas.events import RoundFailed
 from fedbus.bus.broker.accounts import new_passwords
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server, find_nats_server
+from fedbus.bus.broker.server import EmbeddedServer, find_nats_server
 from fedbus.bus.client import Bus
 from fedbus.bus.objects.bucket import meta_subject
 from fedbus.bus.schemas.buckets import SHARED
 from tests.conftest import wait_for
+from tests.support.fast_broker import fast_broker
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
-async def nats(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[EmbeddedServer]:
+async def nats() -> AsyncIterator[EmbeddedServer]:
     """One nats-server for the tests of the bus."""
-    async with embedded_server(tmp_path_factory.mktemp("bus")) as server:
+    async with fast_broker() as server:
         yield server
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def guarded(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[EmbeddedServer]:
+async def guarded() -> AsyncIterator[EmbeddedServer]:
     """A broker with one user for each role."""
-    async with embedded_server(tmp_path_factory.mktemp("guarded"), passwords=new_passwords()) as server:
+    async with fast_broker(passwords=new_passwords()) as server:
         async with Bus.connect(server.settings, name="cli", wait_s=10):
             pass
         yield server

@@ -7,7 +7,6 @@ import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 
 import pytest
 from nats.aio.client import Client
@@ -23,6 +22,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.buckets import BUCKETS, EVENT_KEY_SUBJECT
 from fedbus.bus.schemas.payload import OPERATOR
 from tests.conftest import wait_for
+from tests.support.fast_broker import fast_folder
 
 HOSTILE = [role for role in ROLES if role != OPERATOR]
 NAMES = [str(stream.name) for stream in STREAMS]
@@ -145,13 +145,14 @@ async def _reaches_streams(client: Client) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def scene_of(role: str, folder: Path, brokers: int = 1) -> AsyncIterator[Scene]:
+async def scene_of(role: str, brokers: int = 1) -> AsyncIterator[Scene]:
     passwords = accounts.new_passwords()
-    async with (
-        embedded_cluster(folder / "hub", choose_members(brokers), passwords=passwords) as hub,
-        scene(hub, hub.settings_for(role), role) as found,
-    ):
-        yield found
+    with fast_folder() as folder:
+        async with (
+            embedded_cluster(folder / "hub", choose_members(brokers), passwords=passwords) as hub,
+            scene(hub, hub.settings_for(role), role) as found,
+        ):
+            yield found
 
 
 async def check_replies(scene: Scene) -> None:
@@ -165,23 +166,23 @@ async def check_replies(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("role", HOSTILE)
-async def test_no_reply_reaches_what_a_login_may_not_write(role: str, tmp_path: Path) -> None:
-    async with scene_of(role, tmp_path) as scene:
+async def test_no_reply_reaches_what_a_login_may_not_write(role: str) -> None:
+    async with scene_of(role) as scene:
         await check_replies(scene)
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("role", ["reader", "labeller"])
-async def test_no_reply_escapes_in_a_cluster(role: str, tmp_path: Path) -> None:
-    async with scene_of(role, tmp_path, brokers=3) as scene:
+async def test_no_reply_escapes_in_a_cluster(role: str) -> None:
+    async with scene_of(role, brokers=3) as scene:
         await check_replies(scene)
 
 
 @pytest.mark.parametrize("config", [accounts.authorization, accounts.single_account])
-async def test_the_attempts_succeed_within_one_account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, config) -> None:
+async def test_the_attempts_succeed_within_one_account(monkeypatch: pytest.MonkeyPatch, config) -> None:
     """This proves that they are real, and shows what a cluster of an earlier version still allows."""
     monkeypatch.setattr(server, "separate_accounts", config)
-    async with scene_of("reader", tmp_path) as scene:
+    async with scene_of("reader") as scene:
         for name, (subject, body) in attempts("reader").items():
             before = await scene.state()
             await scene.by_reply(subject, body)
@@ -198,9 +199,9 @@ async def test_the_attempts_succeed_within_one_account(tmp_path: Path, monkeypat
 
 
 @pytest.mark.parametrize("role", ["reader", "labeller"])
-async def test_a_push_consumer_reaches_only_the_consumers_of_others(role: str, tmp_path: Path) -> None:
+async def test_a_push_consumer_reaches_only_the_consumers_of_others(role: str) -> None:
     """If a newer nats-server fails the last part, shorten "What logins do not prevent" in the manual."""
-    async with scene_of(role, tmp_path) as scene:
+    async with scene_of(role) as scene:
         before = await scene.state()
         await scene.stored(None)
         for name, (subject, _) in attempts(role).items():
@@ -221,8 +222,8 @@ async def test_a_push_consumer_reaches_only_the_consumers_of_others(role: str, t
 
 
 @pytest.mark.parametrize("role", HOSTILE)
-async def test_only_the_gateway_learns_the_subjects_of_the_audit_trail(role: str, tmp_path: Path) -> None:
-    async with scene_of(role, tmp_path) as scene:
+async def test_only_the_gateway_learns_the_subjects_of_the_audit_trail(role: str) -> None:
+    async with scene_of(role) as scene:
         info = await scene.request(f"{API}.STREAM.INFO.AUDIT", {"subjects_filter": ">"})
         assert ("state" in info) == (role == "gateway")
 

@@ -16,14 +16,15 @@ from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.audit import AUDIT_STREAM, KEPT_ENTRIES, AuditEntry
 from fedbus.coordinator.accountability import read_audit_trail
+from tests.support.fast_broker import fast_broker
 
 READ = AuditEntry(action="read", token="busy", sites=("lyon",))
 WITHDRAWAL = AuditEntry(action="withdrew", by="root", sites=("lyon",))
 
 
-async def test_many_reads_push_out_only_those_of_the_same_token_and_site(tmp_path: Path) -> None:
+async def test_many_reads_push_out_only_those_of_the_same_token_and_site() -> None:
     others = [WITHDRAWAL, AuditEntry(action="read", token="busy", sites=("bern",))]
-    async with embedded_server(tmp_path) as server, Bus.connect(server.settings, name="cli") as bus:
+    async with fast_broker() as server, Bus.connect(server.settings, name="cli") as bus:
         for entry in others:
             await AuditTrail(bus.connection).add(entry)
         for _ in range(KEPT_ENTRIES):

@@ -12,21 +12,21 @@ from nats.js.errors import APIError
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker import consumer_slots
 from fedbus.bus.broker.accounts import new_passwords
-from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import TooManyWatchersError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import EVENT_STREAM, events_of
 from tests.conftest import wait_for
+from tests.support.fast_broker import fast_broker
 
 RUN = events_of("shop")
 
 
 @pytest_asyncio.fixture
-async def buses(tmp_path):
+async def buses():
     """The connections of the operator and of an agent to a new broker."""
     async with (
-        embedded_server(tmp_path, passwords=new_passwords()) as server,
+        fast_broker(passwords=new_passwords()) as server,
         Bus.connect(server.settings, name="cli", wait_s=10) as operator,
         Bus.connect(server.settings_for("evaluator"), name="evaluator", wait_s=10) as agent,
     ):

@@ -7,24 +7,24 @@ import contextlib
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
 
-import pytest
 import pytest_asyncio
 
 from fedbus.agents.core.schemas.events import Payload, RoundFailed, RoundStarted
 from fedbus.agents.runtime.event_loop import Follower
 from fedbus.agents.runtime.start_position import StartPosition
-from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
 from tests.conftest import wait_for
+from tests.support.fast_broker import fast_broker
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def nats(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[EmbeddedServer]:
+async def nats() -> AsyncIterator[EmbeddedServer]:
     """A separate broker, because a follower reads the whole stream."""
-    async with embedded_server(tmp_path_factory.mktemp("follower")) as server:
+    async with fast_broker() as server:
         yield server
 
 

@@ -5,6 +5,7 @@ from pathlib import Path
 import numpy as np
 import pandas
 import pyreadstat
+import pytest
 
 import fedbus
 
@@ -37,6 +38,7 @@ def patients(seed: int) -> pandas.DataFrame:
     return pandas.DataFrame(columns)
 
 
+@pytest.mark.usefixtures("shared_reader")
 def test_sites_with_spss_stata_and_sas_give_the_coefficients_of_their_csv_files(tmp_path: Path) -> None:
     plan = tmp_path / "plan.toml"
     plan.write_text(PLAN)

@@ -9,6 +9,7 @@ import fedbus
 from fedbus.statistics.studies.plan_checks import PlanError
 from tests.support.true_tables import CASES, FORMATS, ROWS, Written, write_site
 
+pytestmark = pytest.mark.usefixtures("shared_reader")
 PAIRS = [(FORMATS[index], FORMATS[(index + 1) % len(FORMATS)]) for index in range(0, len(FORMATS), 2)]
 
 

@@ -17,6 +17,7 @@ from fedbus.data.sites.summary import Summary
 from fedbus.sites.rehearsal import summaries_of
 from tests.support.true_tables import CASES, Written, write_site
 
+pytestmark = pytest.mark.usefixtures("shared_reader")
 ROWS = 240
 X = np.tile([0, 1, 2], ROWS // 3)
 NOISE = np.repeat([-1.0, 1.0], ROWS // 2) + np.tile([0.0] * 3 + [0.25] * 3 + [-0.25] * 3 + [0.0] * 3, ROWS // 12)

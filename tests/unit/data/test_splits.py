@@ -167,6 +167,7 @@ def speakers(folder):
 
 
 @pytest.mark.parametrize("write", [rows, targets, tables, photos, named_photos, arrays, pixels, texts, speakers])
+@pytest.mark.usefixtures("shared_reader")
 def test_every_source_with_users_holds_out_whole_ones(write, tmp_path):
     source, options = write(tmp_path)
     data = fedbus.prepare(source, tmp_path / "out", **options)

@@ -3,7 +3,6 @@
 import pickle
 import shutil
 import struct
-from collections.abc import Iterator
 from math import nan
 from pathlib import Path
 from typing import Any
@@ -15,7 +14,6 @@ import pytest
 from numpy.testing import assert_array_equal
 
 from fedbus.data.errors import NoPlainTableError, TableError
-from fedbus.data.formats.child_process import one_child
 from fedbus.data.formats.fixed.finding import find_format
 from fedbus.data.formats.statistical.loading import MAX_CELLS
 from fedbus.data.formats.table_files import detect_format, read_table
@@ -32,16 +30,11 @@ from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, 
 from fedbus.data.tables.single_cells import are_among, read_column
 from fedbus.data.tables.table import Table
 
+pytestmark = pytest.mark.usefixtures("shared_reader")
 WRITERS = {".sav": "write_sav", ".zsav": "write_sav", ".por": "write_por", ".dta": "write_dta", ".xpt": "write_xport"}
 SEX = {1: "Male", 2: "Female"}
 NUMBER = NumberColumn(name="X", low=0, high=1)
 YES_NO = YesNoColumn(name="X")
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _shared_reader() -> Iterator[None]:
-    with one_child():
-        yield
 
 
 def written(path: Path, cells: list[Any], **options: Any) -> Path:
