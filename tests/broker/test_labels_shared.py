@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.schemas.events import ImagesLabelled
-from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA
 from fedbus.bus.recording.files import load_recording
 from fedbus.data.dataset import DatasetManifest, ExampleEntry, load_dataset, write_dataset
 from fedbus.data.fashion_mnist import USERS
 from fedbus.system.local_system import running_system
 from tests.broker.commands import run_module
 from tests.commands.program import COMMAND
+from tests.support.small_data import few_held_out
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
 pytestmark = pytest.mark.timeout(180)
@@ -50,7 +50,7 @@ async def test_a_demo_asks_nothing_that_labels_run_has_paid_for_and_uses_its_fil
 
     async def labels_of_a_demo(out: Path, *arguments: str, **more: str) -> dict[str, tuple[int | None, ...]]:
         sizes = ["--users", 2, "--examples", 4, "--rounds", 1, "--clients", "native:1"]
-        data = ["--data", few, "--held-out", DEFAULT_HELD_OUT_DATA]
+        data = ["--data", few, "--held-out", few_held_out()]
         await fedbus("demo", *sizes, *data, "--out", out, *arguments, **more)
         events = [stored.event.data for stored in load_recording(out / "recording.jsonl.gz").events]
         return {data.user: data.labels for data in events if isinstance(data, ImagesLabelled)}

@@ -7,6 +7,7 @@ import pytest
 from fedbus.runs.views.steps import STEPS
 from tests.commands.conftest import Shell
 from tests.support.collector import attributes, collecting, tree
+from tests.support.small_data import few_held_out
 
 OWN = ["planned", "closed", "published", "evaluated"]
 ONLY_PROTECTED = ["masked", "unmasked"]
@@ -16,7 +17,7 @@ ONLY_PROTECTED = ["masked", "unmasked"]
 async def test_a_demo_leaves_a_complete_trace_of_every_round(shell: Shell) -> None:
     options = ("--users", "2", "--examples", "2", "--rounds", "2", "--clients", "native:1", "--out", "out")
     with collecting() as collector:
-        await shell.run("demo", *options, OTEL_EXPORTER_OTLP_ENDPOINT=collector.url)
+        await shell.run("demo", *options, "--held-out", str(few_held_out()), OTEL_EXPORTER_OTLP_ENDPOINT=collector.url)
     traces = list(collector.traces().values())
     assert [{attributes(one)["round"] for one in trace} for trace in traces] == [{1}, {2}]
     for trace in traces:

@@ -6,6 +6,7 @@ import ast
 import runpy
 import sys
 import tomllib
+from collections.abc import Iterator
 from importlib.metadata import packages_distributions
 
 import pytest
@@ -51,10 +52,18 @@ def test_pip_brings_only_the_maintained_onnxruntime() -> None:
     assert [(each.name, each.marker) for each in REQUIREMENTS if "onnxruntime" in each.name] == [("onnxruntime", None)]
 
 
+def statements_in(block: ast.AST) -> Iterator[ast.AST]:
+    """Yield the statements at any depth. ``ast.walk`` takes seconds for the expressions, which contain none."""
+    for field in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for node in getattr(block, field, ()):
+            yield node
+            yield from statements_in(node)
+
+
 def test_each_imported_package_is_declared() -> None:
     imported = set()
     for path in (path for name in PACKAGES for path in (ROOT / name).rglob("*.py")):
-        for node in ast.walk(ast.parse(path.read_text())):
+        for node in statements_in(ast.parse(path.read_text())):
             if isinstance(node, ast.Import):
                 imported.update(alias.name.partition(".")[0] for alias in node.names)
             elif isinstance(node, ast.ImportFrom) and node.module and not node.level:

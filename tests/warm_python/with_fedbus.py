@@ -13,7 +13,19 @@ from fedbus.system.fork_server import PRELOADED
 from tests.support import shared_sessions
 
 COMMANDS = "fedbus.cli"
-IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore2", "fedbus.agents.helper.service", "pandas")
+IMPORTED_LATE = (
+    "anyio._backends._asyncio",
+    "cryptography.hazmat.backends.openssl.backend",
+    "fedbus.agents.helper.service",
+    "fedbus.coordinator.common_schema",
+    "fedbus.preparing.statistics.fit_comparison",
+    "fedbus.sites.process.start",
+    "fedbus.sites.statistics.fits.learner",
+    "fedbus.statistics.fit_export",
+    "fedbus.statistics.fits.run_fit",
+    "httpcore2",
+    "pandas",
+)
 """Modules that many commands and agents import only when they need them."""
 
 

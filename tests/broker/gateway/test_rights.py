@@ -8,7 +8,9 @@ import json
 import re
 import tomllib
 from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, get_args
 
@@ -354,16 +356,24 @@ def kind_of_object(path: str, run: FullRun) -> str:
 async def check_objects(http: httpx2.AsyncClient, world: World) -> None:
     missing = await http.get(f"/objects/{'0' * 64}", headers=world.holder("admin").headers)
 
-    async def check(holder: Holder) -> None:
-        for run in world.runs.values():
-            for (path, user), ref in run.objects.items():
-                response = await http.get(f"/objects/{ref.sha256}", headers=holder.headers)
-                if holder.knows(run) and holder.may(kind_of_object(path, run), user):
-                    assert response.status_code == 200, (holder, run.name, path)
-                else:
-                    assert (response.status_code, response.text) == (404, missing.text), (holder, run.name, path)
+    def check(holder: Holder) -> None:
+        # For these thousands of requests, httpx2 would need as much time as the gateway.
+        with contextlib.closing(HTTPConnection(http.base_url.netloc.decode(), timeout=DEADLINE_S)) as connection:
+            for run in world.runs.values():
+                for (path, user), ref in run.objects.items():
+                    connection.request("GET", f"/objects/{ref.sha256}", headers=holder.headers)
+                    response = connection.getresponse()
+                    content = response.read()
+                    if holder.knows(run) and holder.may(kind_of_object(path, run), user):
+                        assert response.status == 200, (holder, run.name, path)
+                    else:
+                        assert (response.status, content) == (404, missing.content), (holder, run.name, path)
 
-    await asyncio.gather(*map(check, world.holders))
+    # The gateway needs the loop's own threads.
+    with ThreadPoolExecutor(len(world.holders)) as threads:
+        checks = [asyncio.wrap_future(threads.submit(check, holder)) for holder in world.holders]
+        await asyncio.wait(checks)
+    await asyncio.gather(*checks)
 
 
 async def test_objects_of_open_runs(world: World) -> None:

@@ -124,7 +124,7 @@ def train(parameters: Vector, task: UserTask) -> Vector:
 @pytest.mark.in_ci("{}")
 def test_a_simulation_names_the_outlier_and_replays(settings: dict[str, Any]) -> None:
     usual = {"users": 4, "examples_per_user": 2, "rounds": 3}
-    run = fedbus.simulate(train=train, workers=1, updates=True, **(usual | settings))
+    run = simulate_small(train=train, updates=True, **(usual | settings))
     rejected = [event.data for event in run.events() if isinstance(event.data, UpdateRejected)]
     assert {each.user for each in rejected if each.code == "norm"} == {"user-000"}
     assert all((row.loss or 0) < 5 for row in run.report().rounds)
@@ -133,7 +133,7 @@ def test_a_simulation_names_the_outlier_and_replays(settings: dict[str, Any]) ->
 
 
 def test_the_report_counts_an_outlier_among_the_expected_updates() -> None:
-    report = fedbus.simulate(train=train, workers=1, users=4, examples_per_user=2, rounds=1).report()
+    report = simulate_small(train=train, users=4, examples_per_user=2, rounds=1).report()
     assert "3/4" in model_rows(report, str)[-1]
 
 
@@ -144,7 +144,7 @@ def test_the_state_of_an_outlier_is_not_kept() -> None:
         states[task.user] = task.state is not None
         return train(parameters, task), np.ones(1, np.float32)
 
-    fedbus.simulate(train=with_state, workers=1, users=3, examples_per_user=2, rounds=2)
+    simulate_small(train=with_state, users=3, examples_per_user=2, rounds=2)
     assert states == {"user-000": False, "user-001": True, "user-002": True}
 
 
@@ -264,6 +264,10 @@ def test_one_impossible_update_fails_no_round_of_ten(users: int, error: type, de
     rejected = aggregation.rejection_of(aggregation.wanted()[0], error("why"))
     aggregation.fold(round_.stream.add(rejected))
     assert isinstance(aggregation.decide(round_.stream.now), decision)
+
+
+def simulate_small(**settings: Any) -> fedbus.Simulation:
+    return fedbus.simulate(sources={"held_out": str(few_held_out())}, workers=1, **settings)
 
 
 def simulate_twenty(**settings: Any) -> fedbus.Simulation:
