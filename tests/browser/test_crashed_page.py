@@ -46,6 +46,7 @@ async def copy_of(page: Page) -> Page:
     return await opened.value
 
 
+@pytest.mark.full
 async def test_the_dashboard_goes_on_with_the_next_engine_and_stops_without_one(
     school: School, chromium: Browser
 ) -> None:

@@ -179,6 +179,7 @@ async def test_the_screen_stays_on_while_a_phone_trains_and_a_reload_needs_a_tap
     await context.close()
 
 
+@pytest.mark.full
 async def test_a_phone_without_https_is_asked_to_keep_its_screen_on(system: System) -> None:
     async with (
         launched("--disable-gpu", "--host-resolver-rules=MAP fedbus.test 127.0.0.1") as browser,

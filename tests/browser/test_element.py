@@ -311,7 +311,7 @@ async def test_the_defaults_learn_from_15_pictures(
     [("texts", "bad\n\nbad film", "good\ngood film", "good book"), ("vectors", "-1, 0\n\n-2,1", "1, 0\n2, 1", "3, 1")],
     ids=["texts", "vectors"],
 )
-@pytest.mark.in_ci("texts")
+@pytest.mark.full
 async def test_a_model_learns_from_lines(
     school: School, browser: Browser, tmp_path: Path, kind: str, low: str, high: str, tested: str
 ) -> None:

@@ -215,6 +215,7 @@ async def test_phones_train_without_a_locked_one_and_the_end_deletes_everything(
     assert list(tmp_path.glob("fedbus-tmp-lesson-*")) == []
 
 
+@pytest.mark.full
 async def test_a_phone_that_has_crashed_waits_for_a_tap(
     browser: Browser, client_page: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

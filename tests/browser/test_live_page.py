@@ -329,6 +329,7 @@ async def test_a_users_own_images_are_trained_on_and_never_leave_the_browser(
 
 
 @pytest.mark.large
+@pytest.mark.full
 async def test_rows_of_a_table_are_typed_read_from_a_file_and_trained_on(
     system: System, context: BrowserContext, tmp_path: Path
 ) -> None:

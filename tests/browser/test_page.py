@@ -237,6 +237,7 @@ async def test_the_buttons_start_and_pause_training(system: System, context: Bro
         assert sum(isinstance(event, UpdateSubmitted) for event in events) == MANY
 
 
+@pytest.mark.full
 async def test_a_model_too_large_for_the_browser_is_rejected_before_the_download(
     system: System, context: BrowserContext, tmp_path: Path
 ) -> None:
@@ -282,6 +283,7 @@ async def test_a_training_tab_continues_after_a_reload(system: System, context: 
         await state(page, "idle")
 
 
+@pytest.mark.full
 async def test_a_wrong_token_is_reported_and_not_retried(system: System, context: BrowserContext) -> None:
     async with system.gateway() as url, tab(context, url, "autostart=1", token="guessed") as page:
         await state(page, "error")

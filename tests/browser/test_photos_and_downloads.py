@@ -136,6 +136,7 @@ async def test_dashboard_and_report_show_the_same_photos_and_table(
     assert (await download(page, "Table", tmp_path / "offline")).read_text() == table
 
 
+@pytest.mark.full
 async def test_labels_that_are_wrong_on_purpose_are_marked(finished: Finished, page: Page) -> None:
     truth = (await get(finished, "truth", TOKEN)).json()
     given = {each.user: each.labels for each in finished.events if isinstance(each, TaskAssigned)}

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.asyncio(loop_scope="session"), pytest.mark.large, pyte
 
 
 @pytest.mark.parametrize("engine", ["ort-wasm", "ort-webgpu"])
-@pytest.mark.in_ci("ort-wasm")
+@pytest.mark.full
 async def test_an_lstm_gives_the_same_update_on_every_engine(chromium_for_engine, harness_page, tmp_path, engine):
     build_artifacts(Model(MODULES["LSTM"]().module, Text(12), 30), BuildOptions("full"), tmp_path, command="tests")
     windows = np.random.default_rng(0).integers(0, 30, (5, 12), np.int32)

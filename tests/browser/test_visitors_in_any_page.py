@@ -222,6 +222,7 @@ async def test_two_tabs_are_one_visitor_whose_examples_count_three_times(school:
         assert (second.questions, second.errors) == ([], [])
 
 
+@pytest.mark.full
 async def test_a_browser_without_storage_takes_part(school: School, chromium: Browser) -> None:
     other = await start(school, "private", model=PERCEPTRON)
     async with school.site.visit(chromium) as visitor:

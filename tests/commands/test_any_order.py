@@ -28,6 +28,7 @@ def broker_of(shell: Shell) -> str:
 
 
 @pytest.mark.usefixtures("usual_ports")
+@pytest.mark.full
 async def test_an_agent_waits_for_a_broker_that_comes_later_on_another_port(shell: Shell) -> None:
     agent = await shell.start("agent", "evaluator")
     await agent.says("no broker at nats://127.0.0.1:4222")
@@ -155,6 +156,7 @@ async def test_a_login_that_is_mended_meanwhile_lets_the_waiting_process_in(tmp_
     assert "refuses" in said[0]
 
 
+@pytest.mark.full
 async def test_who_comes_before_the_streams_waits_for_them_and_logs_no_error(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

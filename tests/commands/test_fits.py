@@ -7,6 +7,7 @@ import signal
 
 import pandas as pd
 import psutil
+import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished, UserEvaluated
 from tests.commands.conftest import Shell
@@ -17,6 +18,7 @@ SITES = ("bern", "lyon", "oslo")
 COX = ("--like", "survival.json", "--model", "linear")
 
 
+@pytest.mark.full
 async def test_sites_get_the_pooled_survival_model_with_masks_without_torch_and_without_an_absent_site(shell: Shell):
     federation = await Federation.of(shell, *SITES)
     tables = [cohort(seed, "days", 200 + 100 * seed) for seed in range(3)]

@@ -18,6 +18,7 @@ from tests.support.photo_sites import CLASSES, write_photos, write_teacher
 
 @pytest.mark.large
 @pytest.mark.timeout(360)
+@pytest.mark.full
 async def test_each_model_is_a_result_and_the_next_comes_on_request(
     shell: Shell, laptop: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:

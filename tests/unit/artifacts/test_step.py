@@ -67,7 +67,7 @@ def test_recurrent_models_train_as_in_torch(name: str, tmp_path: Path) -> None:
 )
 # All layers of MobileNet V2 take minutes while other tests use the cores.
 @pytest.mark.timeout(900)
-@pytest.mark.in_ci("ViT-lora:2")
+@pytest.mark.full
 def test_models_of_hugging_face_train_as_in_torch(name: str, mode: str, tmp_path: Path) -> None:
     # LoRA changes all layers alike, and each layer adds seconds to the build.
     changes = {"num_hidden_layers": 1} if (name, mode) == ("ViT", "lora:2") else {}

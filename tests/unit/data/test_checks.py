@@ -171,6 +171,7 @@ def test_a_leak_in_a_wide_array(r):
 
 @pytest.mark.parametrize("order", ["rising", "falling", "shuffled"])
 @pytest.mark.parametrize("unix", [False, True])
+@pytest.mark.in_ci("False-rising", "False-shuffled", "True-falling")
 def test_neighbours_in_time(order, unix, r):
     times = 1_700_000_000 + r.integers(1, 9_000, N).cumsum()
     rows = plain(r, seen=times if unix else pd.to_datetime(times, unit="s"), label=r.normal(0.1, 1, N).cumsum())
@@ -280,6 +281,7 @@ def test_copies_of_rows_and_texts(r):
 
 
 @pytest.mark.parametrize("code", [-9, -1, 999, 0, -999.9, 65535])
+@pytest.mark.in_ci("-9", "0", "65535")
 def test_a_code_becomes_a_missing_value_in_later_tables_too(code, r):
     rows = plain(r, chol=np.where(r.random(N) < 0.2, code, r.integers(150, 300, N)))
     if code in (-9, 999, -999.9):

@@ -131,6 +131,7 @@ def write_flats(path: Path, seed: int) -> pd.DataFrame:
 @pytest.mark.large
 @pytest.mark.parametrize("fit", [(), ("--model", "linear")], ids=["network", "fit"])
 @pytest.mark.parametrize("label", ["dear", "rent"])
+@pytest.mark.in_ci("dear-fit", "rent-network")
 def test_rows_without_labels_get_the_score_of_the_run(fit: tuple, label: str, tmp_path: Path) -> None:
     write_flats(tmp_path / "old.csv", 0)
     new = write_flats(tmp_path / "new.csv", 1)
