@@ -46,11 +46,16 @@ def clear_counts(counts: Floats, noise: float) -> Floats:
     """Return noisy counts with 0 in place of those that may be mere noise, whose standard deviation is `noise`."""
     # If no count reaches `_CLEAR`, the threshold drops to admit the largest one, but not below `_FULLEST`.
     threshold = np.clip(counts.max(), _FULLEST * noise, _CLEAR * noise)
-    is_clear = counts >= threshold
+    stands_out = counts >= threshold
+    is_clear = stands_out.copy()
     # Digits and sizes are separate scales: the last digit is no neighbour of the first size.
     for part in (slice(DIGITS), slice(DIGITS, None)):
         # Each pass accepts the neighbours of accepted bins. This many passes can cross all digits.
         for _ in range(DIGITS):
             is_beside = np.convolve(is_clear[part], np.ones(3), "same") > 0
             is_clear[part] |= is_beside & (counts[part] > _BESIDE * noise)
+    # A digit may become a class. Noise alone puts one beside the classes of about 1 % of labels, but hardly ever two.
+    sure_digits = stands_out[:DIGITS].sum()
+    if sure_digits >= 2 and is_clear[:DIGITS].sum() == sure_digits + 1:
+        is_clear[:DIGITS] = stands_out[:DIGITS]
     return np.where(is_clear, counts, 0.0)

@@ -232,6 +232,9 @@ def test_each_number_adds_one_to_a_histogram_that_keeps_their_mean() -> None:
         ({20: 32}, set()),
         ({19: 25, 20: 100, 21: 26, 22: 26, 24: 26}, {20, 21, 22}),
         ({8: 26, 9: 100, 10: 26}, {8, 9}),
+        ({0: 553, 1: 341, 2: 44}, {0, 1}),
+        ({0: 553, 1: 341, 2: 45}, {0, 1, 2}),
+        ({0: 553, 1: 341, 2: 26, 3: 26}, {0, 1, 2, 3}),
     ],
 )
 def test_a_count_must_stand_out_from_the_noise_or_adjoin_one_that_does(counts: dict[int, int], kept: set[int]) -> None:
