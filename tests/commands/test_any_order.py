@@ -15,6 +15,7 @@ import pytest
 
 from fedbus.agents.runtime.connection import BrokerDiscovery, read_connection, shared_connection
 from fedbus.agents.runtime.process import connect_with_retry
+from fedbus.bus.broker.cluster import free_ports
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus
 from tests.commands.conftest import Shell
@@ -199,7 +200,7 @@ async def test_env_prints_what_the_broker_takes(shell: Shell) -> None:
 
 async def test_the_address_of_the_page_comes_with_a_word_when_nothing_listens_there(shell: Shell) -> None:
     shared_connection(shell.folder / ".fedbus")
-    port = free_port()
+    port = free_ports(1)[0]
     (shell.folder / ".fedbus" / "gateway.url").write_text(f"http://127.0.0.1:{port}")
     known = read_connection(shell.folder / ".fedbus")
     assert known is not None
@@ -211,11 +212,6 @@ async def test_the_address_of_the_page_comes_with_a_word_when_nothing_listens_th
     assert hint.startswith("  start fedbus up, or fedbus agent")
     with socket.create_server(("127.0.0.1", port)):
         assert (await shell.run("dashboard")).splitlines() == [address]
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as one:
-        return int(one.getsockname()[1])
 
 
 @pytest.mark.large

@@ -17,9 +17,9 @@ import psutil
 import pytest
 
 from fedbus.agents.runtime.connection import read_connection
+from fedbus.bus.broker.cluster import free_ports
 from tests.commands.conftest import ROOT, Running, Shell
 from tests.commands.federation import STUDY, patients
-from tests.commands.test_any_order import free_port
 from tests.conftest import wait_for
 
 SERVICES = ROOT / "fedbus" / "services"
@@ -102,7 +102,7 @@ def test_systemd_accepts_the_unit(name: str, tmp_path: Path) -> None:
 @pytest.mark.chaos
 async def test_services_finish_a_study_across_restarts_and_show_no_secret(shell: Shell) -> None:
     server, site, helper = (Service(shell, name) for name in ("server", "site", "helper"))
-    port = free_port()
+    (port,) = free_ports(1)
     url = f"http://127.0.0.1:{port}"
     data = shell.folder / "our patients.csv"
     patients(0).to_csv(data, index=False)
