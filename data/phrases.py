@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import re
 
+SKIPPED_HIDDEN = "hidden and system files and folders that were skipped"
+
 # Advice that the dashboard's form replaces.
 SEE_HELP = "see fedbus data prepare --help"
 OTHER_COLUMNS = "--column chooses other columns, once for each"

@@ -15,7 +15,7 @@ from fedbus.data.file_access import files_below
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.images.image_sources import ImageSource, image_file
-from fedbus.data.phrases import PREPARE_IT, HiddenFilesNote
+from fedbus.data.phrases import PREPARE_IT, SKIPPED_HIDDEN, HiddenFilesNote
 from fedbus.data.preparing.boxes import check_boxes, find_boxes
 from fedbus.data.preparing.folder_layout import find_parts, folder_roles, roles_for_classes
 from fedbus.data.preparing.options import SourceOptions
@@ -123,7 +123,7 @@ def folder_sources(
     ]
     if hidden:
         names = some_of(sorted({path.name for path in hidden}))
-        note(HiddenFilesNote(f"hidden and system files and folders that were skipped: {len(hidden)} ({names})"))
+        note(HiddenFilesNote(f"{SKIPPED_HIDDEN}: {len(hidden)} ({names})"))
     for name in without:
         files = _without(folder, files, name)
 

@@ -112,7 +112,8 @@ def prepare_raw(
             data = prepare(replace(preparation, known_classes=model_classes))
     listener.prepared(preparation, data, has_labels=has_labels)
     # With labels, the listener has shown all notes.
-    hidden = [] if has_labels else [line for line in data.notes if isinstance(line, HiddenFilesNote)]
+    unshown = () if has_labels else data.notes
+    hidden = [line for line in unshown if isinstance(line, HiddenFilesNote)]
     for line in dict.fromkeys([*hidden, *about_sides]):
         listener.note(line)
     return replace(data, notes=(*data.notes, *dict.fromkeys(about_sides))), artifacts

@@ -23,6 +23,7 @@ from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
 from fedbus.data.images.decoding import read_shape
 from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.images.recognising import image_suffixes
+from fedbus.data.phrases import SKIPPED_HIDDEN
 from fedbus.data.preparing.folder_layout import parts_of_files
 from fedbus.data.true_classes import classes_of_paths, spelling_hint
 from fedbus.data.wording import number_of, printable, some_of
@@ -148,7 +149,7 @@ def _photos_in(root: Path) -> dict[str, Path]:
             photos[printable(path.relative_to(root).as_posix())] = path.relative_to(root)
     names = {path.name for path in hidden if path.is_dir() or path.suffix.lower() in suffixes}
     if names:
-        print_progress(f"hidden and system files and folders that were skipped: {some_of(sorted(names))}")
+        print_progress(f"{SKIPPED_HIDDEN}: {some_of(sorted(names))}")
     return photos
 
 
